@@ -25,6 +25,7 @@ groups:
             {{- else if eq $labels.code "damage" }}Look for errors of the disk, and replace it if there are any
             {{- else if eq $labels.code "disk-slow" }}Look at the limits and the health of the bookie's volume
             {{- else if eq $labels.code "appends-slow" }}Look for slow disks, and for gateways and bookies without CPU time to spare
+            {{- else if eq $labels.code "group-late" }}See with `esker group describe` whether it has members, and which partitions stand still
             {{- else if eq $labels.code "versions" }}Upgrade the nodes that are behind, then run `esker cluster finalize`
             {{- else }}These rules are older than this code
             {{- end }}. `esker cluster check` says more.

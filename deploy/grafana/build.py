@@ -18,6 +18,8 @@ EXPECTED = {
     "esker_topic_appended_bytes_total": ("topic", "door"),
     "esker_topic_read_bytes_total": ("topic", "door"),
     "esker_topic_stored_bytes": ("topic", "tier"),
+    "esker_topic_tier_read_bytes_total": ("topic", "tier"),
+    "esker_zone_sent_bytes_total": ("zone", "to"),
 }
 NEWER = "Nothing yet, or a version of Esker that does not count it"
 NO_BUCKET = "No bucket is set"
@@ -133,6 +135,10 @@ def topics() -> Json:
         graph("By door", "Which clients the topics chosen above have: Kafka's or Esker's own.",
               query(rate("esker_topic_appended_bytes_total", "door", named), "written, {{door}}"),
               query(rate("esker_topic_read_bytes_total", "door", named), "read, {{door}}"), unit="Bps", empty=NEWER),
+        graph("Read by place", "Readers that keep up are served from memory. Much from bookies: they lag by more than `tail-cache` holds.",
+              query(rate("esker_topic_tier_read_bytes_total", "tier", named), "{{tier}}"), unit="Bps", empty=NEWER, width=12),
+        graph("Sent into zones", "Of all topics. What leaves a gateway's own zone is charged for: `esker cluster bill` has it by topic.",
+              query(rate("esker_zone_sent_bytes_total", "zone, to"), "{{zone}}, {{to}}"), unit="Bps", empty="No zones are set", width=12),
         graph("Stored by topic", "The ten largest. One that only grows keeps all: `esker topic alter NAME --config retention.ms=...`",
               query(f"sum by (topic) (esker_topic_stored_bytes{lag}) and on (topic) "
                     f"topk(10, sum by (topic) (esker_topic_stored_bytes{lag} @ end()))", "{{topic}}"), unit="bytes", empty=NEWER, width=12),

@@ -46,7 +46,11 @@ impl Service for Internal {
                 opcode::gateway::USAGE if role == Role::Gateway => {
                     decode(&frame).map(|request| frame.answer(&self.gateway.usage.tell(&request)))
                 }
+                opcode::gateway::CONSUMED if role == Role::Gateway => {
+                    decode(&frame).map(|request| frame.answer(&self.gateway.usage.consumed(&request)))
+                }
                 opcode::gateway::MOVE
+                | opcode::gateway::CONSUMED
                 | opcode::gateway::STATE_TRANSFER
                 | opcode::gateway::OPEN_BYTES
                 | opcode::gateway::TRANSACTION

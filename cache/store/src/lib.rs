@@ -15,5 +15,6 @@ pub mod testing;
 pub use config::StoreConfig;
 pub use inspect::Inspect;
 pub use store::{
-    AwsCredentials, Check, Class, Error, Kind, Listed, Location, S3, Store, StoreMetrics, Upload, check_key,
+    AwsCredentials, Billed, Check, Class, Error, Kind, Listed, Location, Requests, S3, Store, StoreMetrics, Upload,
+    check_key,
 };

@@ -270,6 +270,13 @@ pub enum Cluster {
         #[command(flatten)]
         output: Output,
     },
+    /// What each topic costs in a month, by the gateways' [gateway.prices]. Example: esker cluster bill
+    Bill {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Whether a person is needed: exit status 1, and what to do. Example: esker cluster check || mail -s esker admin
     Check(Check),
     /// Allow the formats of the newest version, after every node runs it. Example: esker cluster finalize

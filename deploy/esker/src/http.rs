@@ -180,6 +180,7 @@ fn own(told: &Told) -> Registry {
         }
     }
     let mut registry = Registry::default();
+    esker_program::resources::register(&mut registry);
     let built = Info::new(Built { version: build::VERSION, commit: build::COMMIT });
     registry.register("esker_build", "What this process runs, and the commit if it was built as a package is", built);
     registry.register("esker_ready", "1 while the role can do its work: as /readyz", roles);

@@ -11,6 +11,7 @@ pub mod machine;
 pub mod memory;
 pub mod parse;
 pub mod recent;
+pub mod resources;
 pub mod secrets;
 pub mod tls;
 

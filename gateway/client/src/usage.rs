@@ -1,11 +1,24 @@
 use esker_types::opcode::client as op;
-use esker_wire::native::{GetUsage, Usage, UsageBy};
+use esker_wire::native::{Bill, GetBill, GetUsage, Usage, UsageBy};
 
 use crate::admin::Admin;
 use crate::call::Call;
 use crate::error::Error;
 
 impl Admin {
+    /// What each topic costs in a month, in the order of their names. A gateway of an older version answers `UnknownOpcode`.
+    pub async fn bill(&self) -> Result<Bill, Error> {
+        let (mut request, mut rows) = (GetBill::default(), Vec::new());
+        loop {
+            let mut part: Bill = self.any(Call::new("bill", op::CALL_BILL, &request)).await?;
+            request.after = part.rows.last().map(|row| row.topic.clone()).unwrap_or_default();
+            rows.append(&mut part.rows);
+            if !part.more || request.after.is_empty() {
+                return Ok(Bill { rows, more: false, ..part });
+            }
+        }
+    }
+
     /// Who makes the traffic now, and how much topics take up; with `internal` also those that the cluster keeps for itself. All
     /// rows, in the order of their names. A gateway of an older version answers `UnknownOpcode`.
     pub async fn usage(&self, by: UsageBy, internal: bool) -> Result<Usage, Error> {

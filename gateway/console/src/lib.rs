@@ -6,6 +6,7 @@
 //! [`Console::answer`] answers one request, for whoever has an HTTP server already; [`Door`] is one.
 
 mod api;
+pub mod bill;
 mod caller;
 mod console;
 mod door;

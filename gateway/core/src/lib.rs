@@ -4,6 +4,7 @@
 
 pub mod ask;
 pub mod ends;
+pub mod fading;
 pub mod groups;
 pub mod machine;
 pub mod partition;

@@ -2,6 +2,7 @@
 //! asks is answered from this gateway's copy, or by the partition's owner where only it knows.
 
 pub mod about;
+pub mod bill;
 pub mod bucket;
 pub mod cluster;
 mod folded;

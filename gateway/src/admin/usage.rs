@@ -2,6 +2,7 @@
 //! metadata, but for what is being written.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use esker_metadata_core::rights::Operation;
 use esker_metadata_core::{PartitionRecord, State, TopicRecord};
@@ -16,7 +17,7 @@ use crate::owners;
 use crate::usage::Seen;
 
 /// Rows in one answer, and partitions whose sizes are added up for it: an answer stays near half a MiB.
-const ROWS_MAX: usize = 4_000;
+const ROWS_MAX: usize = 2_000;
 const PARTITIONS_MAX: usize = 12_000;
 
 pub async fn get(caller: Caller<'_>, request: GetUsage) -> Result<Usage, ErrorInfo> {
@@ -46,50 +47,62 @@ fn cut(mut rows: Vec<UsageRow>, after: Option<&UsageName>) -> (Vec<UsageRow>, bo
     (rows, more)
 }
 
-fn may_see(caller: Caller<'_>, topic: &TopicRecord, request: &GetUsage) -> bool {
-    (request.internal || !topic.internal) && caller.may(Operation::Describe, Resource::Topic(&topic.name))
+fn may_see(caller: Caller<'_>, topic: &TopicRecord, internal: bool) -> bool {
+    (internal || !topic.internal) && caller.may(Operation::Describe, Resource::Topic(&topic.name))
 }
 
 async fn by_topic(caller: Caller<'_>, seen: &Seen, request: &GetUsage) -> (Vec<UsageRow>, bool) {
-    let gateway = caller.gateway;
     let after = request.after.as_ref().map_or("", |after| &after.name);
-    let (mut rows, mut open, mut more) = (Vec::new(), Vec::new(), false);
-    gateway.view.read(|state| {
-        let (mut partitions, wanted) = (0, state.topics().filter(|topic| topic.name.as_str() > after));
-        for topic in wanted.filter(|topic| may_see(caller, topic, request)) {
-            if rows.len() >= ROWS_MAX || partitions >= PARTITIONS_MAX {
-                more = true;
-                break;
-            }
-            partitions += topic.partitions.len();
-            let (row, written) = of_topic(state, topic, seen);
-            open.extend(written.into_iter().map(|id| (id, rows.len())));
-            rows.push(row);
+    let page = Page::of(caller, after, request.internal).await;
+    let row = |state: &State, topic: &TopicRecord| {
+        let flows = topic.partitions.iter().filter_map(|id| seen.partitions.get(id));
+        UsageRow {
+            name: UsageName { name: topic.name.clone(), ..UsageName::default() },
+            flow: flows.fold(Flow::default(), |sum, flow| sum + *flow),
+            gateway: String::new(),
+            partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+            bookie_bytes: records(state, topic).map(|of| stored::on_bookies(state, of) + page.open_bytes(of)).sum(),
+            object_bytes: records(state, topic).map(|of| stored::in_objects(state, of)).sum(),
+            lag_records: seen.lags.get(&topic.name).copied(),
         }
-    });
-    let ids: Vec<PartitionId> = open.iter().map(|(id, _)| *id).collect();
-    let sizes = owners::open_bytes(gateway, &ids).await;
-    for (id, row) in open {
-        rows[row].bookie_bytes += sizes.get(&id).copied().unwrap_or(0);
-    }
-    (rows, more)
+    };
+    (caller.gateway.view.read(|state| page.topics.iter().map(|topic| row(state, topic)).collect()), page.more)
 }
 
-/// With its partitions that have an open segment, whose size their owners know.
-fn of_topic(state: &State, topic: &TopicRecord, seen: &Seen) -> (UsageRow, Vec<PartitionId>) {
-    let records: Vec<&PartitionRecord> =
-        topic.partitions.iter().filter_map(|id| state.partition(*id)).map(|record| &**record).collect();
-    let flow = |record: &&PartitionRecord| seen.partitions.get(&record.id).copied().unwrap_or_default();
-    let row = UsageRow {
-        name: UsageName { name: topic.name.clone(), ..UsageName::default() },
-        flow: records.iter().map(flow).fold(Flow::default(), |sum, flow| sum + flow),
-        gateway: String::new(),
-        partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
-        bookie_bytes: records.iter().map(|record| stored::on_bookies(state, record)).sum(),
-        object_bytes: records.iter().map(|record| stored::in_objects(state, record)).sum(),
-    };
-    let open = records.iter().filter(|record| record.open.is_some()).map(|record| record.id).collect();
-    (row, open)
+/// One answer's worth of the topics that the caller may see.
+pub(super) struct Page {
+    pub topics: Vec<Arc<TopicRecord>>,
+    pub more: bool,
+    /// Sizes of open segments, which their owners know.
+    open: BTreeMap<PartitionId, u64>,
+}
+
+impl Page {
+    pub async fn of(caller: Caller<'_>, after: &str, internal: bool) -> Self {
+        let (mut topics, mut open, mut more) = (Vec::new(), Vec::new(), false);
+        caller.gateway.view.read(|state| {
+            let (mut partitions, wanted) = (0, state.topics().filter(|topic| topic.name.as_str() > after));
+            for topic in wanted.filter(|topic| may_see(caller, topic, internal)) {
+                if topics.len() >= ROWS_MAX || partitions >= PARTITIONS_MAX {
+                    more = true;
+                    break;
+                }
+                partitions += topic.partitions.len();
+                open.extend(records(state, topic).filter(|record| record.open.is_some()).map(|record| record.id));
+                topics.push(topic.clone());
+            }
+        });
+        Self { topics, more, open: owners::open_bytes(caller.gateway, &open).await }
+    }
+
+    /// 0 of one that was closed meanwhile: metadata counts it then.
+    pub fn open_bytes(&self, record: &PartitionRecord) -> u64 {
+        record.open.as_ref().and(self.open.get(&record.id)).copied().unwrap_or(0)
+    }
+}
+
+pub(super) fn records<'a>(state: &'a State, topic: &'a TopicRecord) -> impl Iterator<Item = &'a PartitionRecord> {
+    topic.partitions.iter().filter_map(|id| state.partition(*id)).map(|record| &**record)
 }
 
 fn by_partition(caller: Caller<'_>, state: &State, seen: &Seen, request: &GetUsage) -> Vec<UsageRow> {
@@ -98,7 +111,7 @@ fn by_partition(caller: Caller<'_>, state: &State, seen: &Seen, request: &GetUsa
     let rows = seen.partitions.iter().filter_map(|(id, flow)| {
         let record = state.partition(*id)?;
         let topic = state.topic(record.topic)?;
-        let is_visible = *visible.entry(topic.id).or_insert_with(|| may_see(caller, topic, request));
+        let is_visible = *visible.entry(topic.id).or_insert_with(|| may_see(caller, topic, request.internal));
         let owner = record.owner.as_ref().filter(|_| state.has_live_owner(record));
         let gateway = owner.and_then(|owner| state.gateway(owner.gateway)).map(|gateway| gateway.name.clone());
         is_visible.then(|| UsageRow {

@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use esker_gateway_core::groups;
 use esker_types::units::{ByteCount, Interval};
 use schemars::JsonSchema;
@@ -45,6 +47,9 @@ pub struct GroupsConfig {
     pub copy_interval: Interval,
     /// Requests that wait for coordinators, all together. When reached, connections that send more are not read.
     pub queue_bytes: ByteCount,
+    /// How far groups may be behind before that is the condition `group-late`: `{ billing = "5m", "*" = "1h" }`, where `*` stands for
+    /// all others and `0s` for no limit. Give all gateways the same.
+    pub lag_max: BTreeMap<String, Interval>,
 }
 
 impl Default for GroupsConfig {
@@ -67,6 +72,7 @@ impl Default for GroupsConfig {
             snapshot_bytes: ByteCount(core.snapshot_bytes as u64),
             copy_interval: Interval::secs(300),
             queue_bytes: ByteCount::mib(64),
+            lag_max: BTreeMap::new(),
         }
     }
 }

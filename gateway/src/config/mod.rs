@@ -6,6 +6,7 @@ mod groups;
 mod kafka;
 mod listener;
 mod objects;
+mod prices;
 mod tokens;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ pub use groups::GroupsConfig;
 pub use kafka::{KafkaConfig, host_and_port};
 pub use listener::ListenerConfig;
 pub use objects::ObjectsConfig;
+pub use prices::PricesConfig;
 pub use tokens::TokensConfig;
 
 /// A broker: its doors, its identity, and the memory it may use.
@@ -67,6 +69,8 @@ pub struct Config {
     pub drain_timeout: Interval,
     /// Old segments in a bucket.
     pub objects: ObjectsConfig,
+    /// What the cloud charges.
+    pub prices: PricesConfig,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -200,6 +204,7 @@ impl Default for Config {
             session_ttl: Interval::secs(2),
             drain_timeout: Interval::secs(30),
             objects: ObjectsConfig::default(),
+            prices: PricesConfig::default(),
         }
     }
 }
@@ -281,6 +286,7 @@ impl Config {
         self.kafka.validate()?;
         self.tokens.validate()?;
         self.console.validate()?;
+        self.prices.validate()?;
         let by_token = |login: &[Mechanism]| login.contains(&Mechanism::Oauthbearer);
         if !self.tokens.are_taken()
             && ([&self.kafka.login, &self.quic.login].into_iter().any(|login| by_token(login))

@@ -6,8 +6,8 @@ use esker_types::{ErrorCode, Frame, opcode};
 use super::connection::Client;
 use super::frames::{FrameReader, FrameWriter, StreamError};
 use crate::admin::{
-    Caller, about, bucket, cluster, force_close, groups, locate, members, metadata, moves, nodes, partitions, quotas,
-    rights, segments, topics, transactions, usage,
+    Caller, about, bill, bucket, cluster, force_close, groups, locate, members, metadata, moves, nodes, partitions,
+    quotas, rights, segments, topics, transactions, usage,
 };
 
 /// Answers one after the other, until the client is done.
@@ -58,6 +58,7 @@ async fn answer(caller: Caller<'_>, frame: &Frame) -> Option<Frame> {
         opcode::client::CALL_CHECK => call!(cluster::check),
         opcode::client::CALL_PLAN => call!(cluster::plan),
         opcode::client::CALL_USAGE => call!(usage::get),
+        opcode::client::CALL_BILL => call!(bill::get),
         opcode::client::CALL_ABOUT_NODE => call!(about::node),
         opcode::client::CALL_DRAIN_GATEWAY => call!(nodes::drain_gateway),
         opcode::client::CALL_DRAIN_BOOKIE => call!(nodes::drain_bookie),

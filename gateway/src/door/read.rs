@@ -282,7 +282,9 @@ impl Reading {
         let bytes = frame.payload_len();
         self.handle.passed.given(bytes);
         let amount = Amount::new(bytes, records(entries, from));
-        self.handle.counters(&self.gateway.usage).given(Door::Quic, amount);
+        let counters = self.handle.counters(&self.gateway.usage);
+        counters.given(Door::Quic, amount);
+        counters.found_in(self.reader.source().tier(), amount);
         self.client.given(Door::Quic, amount);
         writer.write(&frame).await.map_err(|_| Stop::PeerGone)?;
         self.quota.use_up(QuotaKind::FetchBytes, bytes).await;

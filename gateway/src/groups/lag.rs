@@ -7,11 +7,13 @@ use std::time::Duration;
 use esker_gateway_core::ends::{Ends, between};
 use esker_gateway_core::groups::{Fetch, Fetched, Request, Response};
 use esker_metadata_core::State;
+use esker_types::usage::TopicLag;
 use esker_types::{ErrorCode, Offset, PartitionId};
 use tokio::time::Instant;
 
 use super::Groups;
 use super::behind::Lag;
+use super::late::late;
 use crate::owners::open_ends;
 
 const EVERY: Duration = Duration::from_secs(15);
@@ -35,11 +37,22 @@ impl Groups {
             let start = Instant::now();
             // A coordinator that does not answer now will the next time; until then its groups stay as they were seen.
             if let Ok(committed) = self.committed().await {
-                behind.show(self.lags(committed, &mut seen).await);
+                let lags = self.lags(committed, &mut seen).await;
+                self.tell(&lags);
+                behind.show(lags);
             }
             behind.looked(Duration::from_secs(1).max(start.elapsed() * SHARE_WANTED));
             pause = EVERY.max(start.elapsed() * SHARE);
         }
+    }
+
+    /// For lists of topics, and to whoever is to be warned.
+    fn tell(&self, lags: &BTreeMap<(String, String), Lag>) {
+        let gateway = &self.shared.gateway;
+        let by_topic =
+            lags.iter().map(|((_, topic), lag)| TopicLag { topic: topic.clone(), records: lag.records.unsigned_abs() });
+        gateway.usage.show_lags(by_topic.collect());
+        gateway.board.look("groups", late(lags, &gateway.config.groups.lag_max));
     }
 
     /// All offsets of groups whose coordinator is here.

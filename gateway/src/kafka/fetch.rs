@@ -25,7 +25,7 @@ use crate::auth::Resource;
 use crate::partition::{Handle, News};
 use crate::read::{aborted_in, cut, outside};
 use crate::transactions::Transactions;
-use crate::usage::{Amount, Door};
+use crate::usage::{Amount, Door, Tier};
 
 /// The isolation level of readers who see transactions whole or not at all.
 const COMMITTED: i8 = 1;
@@ -51,6 +51,7 @@ struct Taken {
     records: Records,
     len: usize,
     count: u64,
+    tier: Tier,
     /// Transactions that were taken back there.
     aborted: Vec<Aborted>,
     news: Option<News>,
@@ -104,7 +105,7 @@ pub async fn answer(
                 room.shrink(budget.taken);
             }
             session.gateway().metrics.read_bytes.inc_by(budget.taken as u64);
-            count(session, client, &asked, &taken);
+            count(session, (client, rack), &asked, &taken);
             return (respond(session, topics, asked, taken, committed), room.filter(|_| budget.taken > 0));
         }
         drop((taken, room));
@@ -116,16 +117,24 @@ pub async fn answer(
 }
 
 /// What is sent counts for its partitions and for the client.
-fn count(session: &Session, client: &str, asked: &[Asked], taken: &[Taken]) {
+fn count(session: &Session, (client, rack): (&str, &str), asked: &[Asked], taken: &[Taken]) {
     let mut sum = Amount::default();
+    let usage = &session.gateway().usage;
+    let is_afar = usage.zones.is_afar(rack);
     for (asked, taken) in asked.iter().zip(taken).filter(|(_, taken)| taken.len > 0) {
         let Ok(following) = &asked.state else { continue };
         let amount = Amount::new(taken.len, taken.count);
-        following.handle.counters(&session.gateway().usage).given(Door::Kafka, amount);
+        let counters = following.handle.counters(usage);
+        counters.given(Door::Kafka, amount);
+        counters.found_in(taken.tier, amount);
+        if is_afar {
+            counters.sent_afar(amount);
+        }
         sum = sum + amount;
     }
     if sum != Amount::default() {
         session.counters(client).given(Door::Kafka, sum);
+        usage.zones.sent_to_reader(rack, sum.bytes);
     }
 }
 
@@ -292,7 +301,7 @@ async fn read(
         budget.more |= offset < end;
         return Ok(Taken::default());
     }
-    let entries = replays.read(session, handle, offset..news.high_watermark, limit).await?;
+    let (entries, source) = replays.read(session, handle, offset..news.high_watermark, limit).await?;
     let cut = cut(&entries, offset..end, limit, at_least_one)?;
     let aborted = match committed && cut.len > 0 && news.has_aborted {
         true => aborted_in(gateway, handle, &entries, (offset, cut.next)).await?,
@@ -312,7 +321,14 @@ async fn read(
     }
     budget.taken += cut.len;
     budget.left = budget.left.saturating_sub(cut.len);
-    Ok(Taken { records: Records(cut.parts), len: cut.len, count: cut.records, aborted, ..Taken::default() })
+    Ok(Taken {
+        records: Records(cut.parts),
+        len: cut.len,
+        count: cut.records,
+        tier: source.tier(),
+        aborted,
+        ..Taken::default()
+    })
 }
 
 /// Until something happens in one of the partitions, or the request's time is over.

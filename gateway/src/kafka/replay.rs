@@ -47,19 +47,20 @@ impl Replays {
         handle: &Arc<Handle>,
         span: Range<Offset>,
         bytes_max: usize,
-    ) -> Result<Vec<CachedEntry>, ErrorInfo> {
+    ) -> Result<(Vec<CachedEntry>, Source), ErrorInfo> {
         self.clock += 1;
         let mut replay = match self.open.remove(&handle.id) {
             Some(replay) if replay.is_of(handle) => replay,
             _ => Replay::new(handle.clone()),
         };
         let read = replay.read(session.gateway(), span, bytes_max).await;
-        let caught_up = replay.reader.source() == Source::Tail;
+        let source = replay.reader.source();
+        let caught_up = source == Source::Tail;
         session.gateway().metrics.looked_for(caught_up);
         if !caught_up {
             self.keep(session, replay);
         }
-        read
+        Ok((read?, source))
     }
 
     /// For the next fetch, if there is a place for it: else that looks its place in the log up anew.

@@ -18,6 +18,7 @@ use esker_types::Offset;
 use esker_types::error::ErrorInfo;
 
 use crate::tail::CachedEntry;
+use crate::usage::Tier;
 
 /// What lies at an offset.
 #[derive(Debug)]
@@ -41,6 +42,16 @@ pub enum Source {
     /// Bookies, which have copies of what is in the bucket already.
     Copies,
     Bucket,
+}
+
+impl Source {
+    pub fn tier(self) -> Tier {
+        match self {
+            Self::Tail => Tier::Memory,
+            Self::Bookies | Self::Copies => Tier::Bookies,
+            Self::Bucket => Tier::Bucket,
+        }
+    }
 }
 
 /// Why nothing can be read here; the client is told.

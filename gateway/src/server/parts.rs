@@ -121,7 +121,8 @@ impl Parts {
             cancel: cancel.clone(),
         });
         let passwords = Passwords::new(view.clone(), &config.tokens);
-        let usage = Usage::register(view.clone(), registry);
+        let billed = bucket.as_ref().map(|bucket| bucket.store.metrics().billed().clone()).unwrap_or_default();
+        let usage = Usage::register(view.clone(), &config.zone, billed, registry);
         sizes::register(view.clone(), handles.clone(), registry);
         let everywhere = Everywhere::new(peers.clone(), view.clone(), usage.clone(), config.node_name.clone());
         let gateway = Arc::new(Gateway {

@@ -20,6 +20,28 @@ impl Door {
     }
 }
 
+/// Where records were found for a reader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Tier {
+    #[default]
+    Memory,
+    Bookies,
+    /// Its caches too.
+    Bucket,
+}
+
+impl Tier {
+    pub const ALL: [Self; 3] = [Self::Memory, Self::Bookies, Self::Bucket];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Memory => "memory",
+            Self::Bookies => "bookies",
+            Self::Bucket => "bucket",
+        }
+    }
+}
+
 /// Of record batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Amount {
@@ -72,6 +94,8 @@ impl Counter {
 pub struct Counters {
     taken: [Counter; 2],
     given: [Counter; 2],
+    found: [AtomicU64; 3],
+    afar: AtomicU64,
 }
 
 impl Counters {
@@ -85,16 +109,35 @@ impl Counters {
         self.given[door as usize].add(amount);
     }
 
+    /// Of a partition: what was given came from there.
+    pub fn found_in(&self, tier: Tier, amount: Amount) {
+        self.found[tier as usize].fetch_add(amount.bytes, Ordering::Relaxed);
+    }
+
+    /// Of a partition: what was given went to another zone.
+    pub fn sent_afar(&self, amount: Amount) {
+        self.afar.fetch_add(amount.bytes, Ordering::Relaxed);
+    }
+
     pub fn totals(&self) -> Totals {
-        Totals { taken: self.taken.each_ref().map(Counter::total), given: self.given.each_ref().map(Counter::total) }
+        Totals {
+            taken: self.taken.each_ref().map(Counter::total),
+            given: self.given.each_ref().map(Counter::total),
+            found: self.found.each_ref().map(|bytes| bytes.load(Ordering::Relaxed)),
+            afar: self.afar.load(Ordering::Relaxed),
+        }
     }
 }
 
-/// By door.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
+    /// Both by door.
     pub taken: [Amount; 2],
     pub given: [Amount; 2],
+    /// Bytes of `given` by tier.
+    pub found: [u64; 3],
+    /// Bytes of `given` that went to another zone.
+    pub afar: u64,
 }
 
 impl Totals {
@@ -109,6 +152,11 @@ impl Sub for Totals {
 
     fn sub(self, other: Self) -> Self {
         let minus = |a: [Amount; 2], b: [Amount; 2]| [a[0] - b[0], a[1] - b[1]];
-        Self { taken: minus(self.taken, other.taken), given: minus(self.given, other.given) }
+        Self {
+            taken: minus(self.taken, other.taken),
+            given: minus(self.given, other.given),
+            found: std::array::from_fn(|tier| self.found[tier].saturating_sub(other.found[tier])),
+            afar: self.afar.saturating_sub(other.afar),
+        }
     }
 }

@@ -7,8 +7,9 @@ use std::time::Duration;
 use esker_metadata_client::View;
 use esker_metadata_core::State;
 use esker_net::{Address, Pool};
+use esker_types::consumed::{AskConsumed, Consumed, ToldConsumed};
 use esker_types::usage::{AskUsage, ClientName, Flow, ToldUsage};
-use esker_types::{PartitionId, Role, opcode};
+use esker_types::{PartitionId, Role, TopicId, opcode};
 use futures_util::stream::{self, StreamExt};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -40,9 +41,19 @@ type Answer = (Instant, Arc<Seen>);
 pub struct Seen {
     pub partitions: BTreeMap<PartitionId, Flow>,
     pub clients: BTreeMap<ClientName, Flow>,
+    /// Records that the slowest group of each topic is behind.
+    pub lags: BTreeMap<String, u64>,
     /// By name, those that tell nothing left out.
     pub gateways: BTreeMap<String, Flow>,
     /// Gateways that should tell and do not: they don't answer, or are of an older version.
+    pub silent: Vec<String>,
+}
+
+/// What topics have consumed at all gateways within `seconds`.
+#[derive(Clone, Debug, Default)]
+pub struct Lately {
+    pub topics: BTreeMap<TopicId, Consumed>,
+    pub seconds: f64,
     pub silent: Vec<String>,
 }
 
@@ -62,47 +73,97 @@ impl Everywhere {
     }
 
     async fn ask_now(&self, by_client: bool) -> Seen {
+        let (told, silent) = self.of_all(&AskUsage { by_client, ..AskUsage::default() }).await;
+        let mut seen = Seen { silent, ..Seen::default() };
+        told.into_iter().for_each(|(name, parts)| seen.add(name, parts));
+        seen
+    }
+
+    pub async fn consumed(&self) -> Lately {
+        let (told, silent) = self.of_all(&AskConsumed::default()).await;
+        let mut lately = Lately { silent, ..Lately::default() };
+        for part in told.into_values().flatten() {
+            // Younger gateways took their partitions from the oldest one.
+            lately.seconds = lately.seconds.max(part.seconds);
+            for of in part.topics {
+                *lately.topics.entry(TopicId::from_slice(&of.topic).unwrap_or_default()).or_default() += of.consumed;
+            }
+        }
+        lately
+    }
+
+    /// The answers by gateway, and the gateways that tell nothing.
+    async fn of_all<Q: Question>(&self, question: &Q) -> (BTreeMap<String, Vec<Q::Part>>, Vec<String>) {
         let others = self.view.read(|state| others(state, &self.me));
         let me = (self.me.clone(), None);
         let asked = others.into_iter().map(|(name, address)| (name, Some(address))).chain([me]);
         let asked = asked.map(|(name, address)| async move {
-            let told = self.all_of(address.as_deref(), by_client).await;
+            let told = self.of_one(address.as_deref(), question.clone()).await;
             (name, told)
         });
-        let mut answers: Vec<_> = stream::iter(asked).buffer_unordered(PARALLEL).collect().await;
-        answers.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
-        let mut seen = Seen::default();
-        for (name, told) in answers {
-            match told {
-                Some(told) => seen.add(name, told),
-                None => seen.silent.push(name),
-            }
-        }
-        seen
+        let answers: BTreeMap<_, _> = stream::iter(asked).buffer_unordered(PARALLEL).collect().await;
+        let silent = answers.iter().filter(|(_, told)| told.is_none()).map(|(name, _)| name.clone()).collect();
+        (answers.into_iter().filter_map(|(name, told)| Some((name, told?))).collect(), silent)
     }
 
     /// All parts of the answer of one gateway; without an address it is this one. None: it tells nothing.
-    async fn all_of(&self, address: Option<&str>, by_client: bool) -> Option<Vec<ToldUsage>> {
+    async fn of_one<Q: Question>(&self, address: Option<&str>, first: Q) -> Option<Vec<Q::Part>> {
         let address: Option<Address> = address.map(str::parse).transpose().ok()?;
-        let mut request = AskUsage { by_client, ..AskUsage::default() };
-        let mut all = Vec::new();
-        loop {
+        let (mut next, mut all) = (Some(first), Vec::new());
+        while let Some(question) = next {
             let told = match &address {
-                None => self.usage.tell(&request),
+                None => question.answer(&self.usage),
                 Some(address) => {
-                    let opcode = opcode::gateway::USAGE;
-                    let asked = self.pool.ask(address, Role::Gateway, opcode, &request, PATIENCE).await;
+                    let asked = self.pool.ask(address, Role::Gateway, Q::OPCODE, &question, PATIENCE).await;
                     asked.inspect_err(|error| tracing::debug!(%address, %error, "a gateway tells no usage")).ok()?
                 }
             };
-            request.after_partition = told.partitions.last().map_or(0, |of| of.partition);
-            request.after_client = told.clients.last().map(|of| of.client.clone());
-            let is_last = !told.more || (told.partitions.is_empty() && told.clients.is_empty());
+            next = question.behind(&told);
             all.push(told);
-            if is_last {
-                return Some(all);
-            }
         }
+        Some(all)
+    }
+}
+
+/// One that a gateway answers a part at a time.
+trait Question: prost::Message + Clone {
+    const OPCODE: u16;
+    type Part: prost::Message + Default;
+
+    fn answer(&self, usage: &Usage) -> Self::Part;
+
+    /// For the next part. None: that was the last.
+    fn behind(&self, told: &Self::Part) -> Option<Self>;
+}
+
+impl Question for AskUsage {
+    const OPCODE: u16 = opcode::gateway::USAGE;
+    type Part = ToldUsage;
+
+    fn answer(&self, usage: &Usage) -> ToldUsage {
+        usage.tell(self)
+    }
+
+    fn behind(&self, told: &ToldUsage) -> Option<Self> {
+        let is_last = !told.more || (told.partitions.is_empty() && told.clients.is_empty());
+        (!is_last).then(|| Self {
+            by_client: self.by_client,
+            after_partition: told.partitions.last().map_or(0, |of| of.partition),
+            after_client: told.clients.last().map(|of| of.client.clone()),
+        })
+    }
+}
+
+impl Question for AskConsumed {
+    const OPCODE: u16 = opcode::gateway::CONSUMED;
+    type Part = ToldConsumed;
+
+    fn answer(&self, usage: &Usage) -> ToldConsumed {
+        usage.consumed(self)
+    }
+
+    fn behind(&self, told: &ToldConsumed) -> Option<Self> {
+        told.topics.last().filter(|_| told.more).map(|last| Self { after: last.topic.clone() })
     }
 }
 
@@ -114,6 +175,10 @@ impl Seen {
                 sum = sum + of.flow;
                 let whole = self.partitions.entry(PartitionId(of.partition)).or_default();
                 *whole = *whole + of.flow;
+            }
+            for of in told.lags {
+                let most = self.lags.entry(of.topic).or_default();
+                *most = of.records.max(*most);
             }
             for of in told.clients {
                 sum = sum + of.flow;

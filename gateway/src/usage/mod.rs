@@ -4,6 +4,7 @@
 //!   a batch ──> Counters of its partition and its client
 //!                  │ every 5 s, and when metrics are read
 //!                  ├──> Series: totals by topic and client, the thousand largest of each
+//!                  ├──> Zones, Fading: what crosses zones, and with requests to the bucket makes a bill
 //!                  └──> Ledger: how much passes a second ──> Everywhere: that of all gateways
 //! ```
 
@@ -11,14 +12,18 @@ mod counters;
 mod everywhere;
 mod ledger;
 mod series;
+mod topics;
+mod zones;
 
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use esker_cache::store::Billed;
 use esker_metadata_client::View;
-use esker_types::usage::{AskUsage, ClientFlow, ClientName, PartitionFlow, ToldUsage};
+use esker_types::consumed::{AskConsumed, ToldConsumed};
+use esker_types::usage::{AskUsage, ClientFlow, ClientName, PartitionFlow, ToldUsage, TopicLag};
 use esker_types::{PartitionId, TopicId};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -27,28 +32,22 @@ use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub use self::counters::{Amount, Counters, Door};
-pub use self::everywhere::{Everywhere, Seen};
+pub use self::counters::{Amount, Counters, Door, Tier};
+pub use self::everywhere::{Everywhere, Lately, Seen};
 use self::ledger::Ledger;
 pub use self::series::{Family, largest};
 use self::series::{OTHER, Series};
+use self::topics::{Place, Topics};
+use self::zones::Zones;
 
 const LOOK: Duration = Duration::from_secs(5);
 /// Clients that are told apart, some 500 bytes each.
 const CLIENTS_MAX: usize = 50_000;
 /// Bytes of an answer to another gateway, about.
 const ANSWER_BYTES: usize = 512 << 10;
+/// They take half of an answer at most.
+const LAGS_MAX: usize = 1_000;
 
-const APPENDED: Family = Family {
-    name: "topic_appended_bytes",
-    help: "Bytes of record batches that were acknowledged to producers here",
-    labels: ["topic", "door"],
-};
-const READ: Family = Family {
-    name: "topic_read_bytes",
-    help: "Bytes of record batches that were sent to readers from here",
-    labels: ["topic", "door"],
-};
 const CLIENTS: Family = Family {
     name: "client_bytes",
     help: "Bytes of record batches that came from a client, or went to it",
@@ -57,15 +56,11 @@ const CLIENTS: Family = Family {
 
 /// See the module.
 pub struct Usage {
-    view: View,
+    pub zones: Arc<Zones>,
+    /// Of the groups that are coordinated here.
+    lags: Mutex<Vec<TopicLag>>,
     topics: Mutex<Topics>,
     clients: Mutex<Clients>,
-}
-
-struct Topics {
-    ledger: Ledger<Place>,
-    appended: Series<TopicId>,
-    read: Series<TopicId>,
 }
 
 struct Clients {
@@ -73,21 +68,16 @@ struct Clients {
     bytes: Series<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct Place {
-    topic: TopicId,
-    partition: PartitionId,
-}
-
 impl Usage {
-    pub fn register(view: View, registry: &mut Registry) -> Arc<Self> {
+    /// `zone`: this gateway's. `billed`: its requests to the bucket.
+    pub fn register(view: View, zone: &str, billed: Billed, registry: &mut Registry) -> Arc<Self> {
         let now = Instant::now();
-        let nowhere = Place { topic: TopicId::default(), partition: PartitionId(0) };
-        let ledger = Ledger::new(now, usize::MAX, nowhere);
-        let topics = Topics { ledger, appended: Series::default(), read: Series::default() };
+        let zones = Arc::new(Zones::new(zone));
+        let topics = Topics::new(now, view, zones.clone(), billed);
         let ledger = Ledger::new(now, CLIENTS_MAX, ClientName::new("", OTHER));
         let clients = Clients { ledger, bytes: Series::default() };
-        let usage = Arc::new(Self { view, topics: Mutex::new(topics), clients: Mutex::new(clients) });
+        let usage =
+            Arc::new(Self { zones, lags: Mutex::default(), topics: Mutex::new(topics), clients: Mutex::new(clients) });
         registry.sub_registry_with_prefix("esker").register_collector(Box::new(Told(usage.clone())));
         usage
     }
@@ -108,23 +98,26 @@ impl Usage {
     }
 
     fn look(&self, now: Instant) {
-        {
-            let mut topics = self.topics.lock();
-            topics.count();
-            if topics.ledger.look(now) {
-                let Topics { appended, read, .. } = &mut *topics;
-                self.view.read(|state| {
-                    appended.keep(|id| state.topic(*id).is_some());
-                    read.keep(|id| state.topic(*id).is_some());
-                });
-            }
-        }
+        self.topics.lock().look(now);
         let mut clients = self.clients.lock();
         clients.count();
         if clients.ledger.look(now) {
             let there: HashSet<String> = clients.ledger.all().map(shown).collect();
             clients.bytes.keep(|name| there.contains(name));
         }
+    }
+
+    /// Beyond [`LAGS_MAX`] those of the topics that are least behind are left out.
+    pub fn show_lags(&self, mut lags: Vec<TopicLag>) {
+        lags.sort_unstable_by_key(|lag| std::cmp::Reverse(lag.records));
+        let mut told = HashSet::new();
+        lags.retain(|lag| told.len() < LAGS_MAX && told.insert(lag.topic.clone()));
+        *self.lags.lock() = lags;
+    }
+
+    /// What topics have consumed here lately.
+    pub fn consumed(&self, request: &AskConsumed) -> ToldConsumed {
+        self.topics.lock().consumed(Instant::now(), request)
     }
 
     /// What passes here now, for another gateway or for our own answer.
@@ -149,19 +142,10 @@ impl Usage {
         let mut flows: Vec<_> = flows.filter(|of| of.partition > request.after_partition).collect();
         flows.sort_unstable_by_key(|of| of.partition);
         let all = flows.len();
+        let mut lags = if request.after_partition == 0 { self.lags.lock().clone() } else { Vec::new() };
+        lags.retain(|lag| fits(lag.topic.len() + 16));
         let partitions: Vec<_> = flows.into_iter().take_while(|_| fits(64)).collect();
-        ToldUsage { more: partitions.len() < all, partitions, ..ToldUsage::default() }
-    }
-}
-
-impl Topics {
-    fn count(&mut self) {
-        for (Place { topic, .. }, passed) in self.ledger.news() {
-            for door in Door::ALL {
-                self.appended.add(&topic, door.name(), passed.taken[door as usize].bytes);
-                self.read.add(&topic, door.name(), passed.given[door as usize].bytes);
-            }
-        }
+        ToldUsage { more: partitions.len() < all, partitions, lags, ..ToldUsage::default() }
     }
 }
 
@@ -195,14 +179,9 @@ impl fmt::Debug for Told {
 
 impl Collector for Told {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Usage { view, topics, clients } = &*self.0;
-        {
-            let mut topics = topics.lock();
-            topics.count();
-            let name = |id: &TopicId| view.read(|state| Some(state.topic(*id)?.name.clone()));
-            topics.appended.encode(&mut encoder, &APPENDED, name)?;
-            topics.read.encode(&mut encoder, &READ, name)?;
-        }
+        let Usage { topics, clients, zones, .. } = &*self.0;
+        topics.lock().encode(&mut encoder)?;
+        zones.encode(&mut encoder)?;
         let mut clients = clients.lock();
         clients.count();
         clients.bytes.encode(&mut encoder, &CLIENTS, |name| Some(name.clone()))
@@ -218,7 +197,7 @@ mod tests {
 
     #[test]
     fn answers_have_parts_and_together_they_are_whole() {
-        let usage = Usage::register(View::detached(State::default()), &mut Registry::default());
+        let usage = Usage::register(View::detached(State::default()), "", Billed::default(), &mut Registry::default());
         let one = Amount::new(100, 1);
         for id in 1..=20_000 {
             usage.of_partition(TopicId::default(), PartitionId(id)).taken(Door::Kafka, one);
@@ -250,7 +229,7 @@ mod tests {
     #[test]
     fn who_has_gone_leaves_no_series_behind() {
         let mut registry = Registry::default();
-        let usage = Usage::register(View::detached(State::default()), &mut registry);
+        let usage = Usage::register(View::detached(State::default()), "", Billed::default(), &mut registry);
         let told = || {
             let mut text = String::new();
             encode(&mut text, &registry).expect("text");

@@ -68,7 +68,7 @@ impl<K: Clone + Eq + Hash + Ord> Series<K> {
         of: &Family,
         name: impl Fn(&K) -> Option<String>,
     ) -> fmt::Result {
-        of.encode(encoder, self.tell(name), ConstCounter::new)
+        of.encode_totals(encoder, self.tell(name))
     }
 
     fn tell(&mut self, name: impl Fn(&K) -> Option<String>) -> Vec<(Named, u64)> {
@@ -117,6 +117,10 @@ pub struct Family {
 }
 
 impl Family {
+    pub fn encode_totals(&self, encoder: &mut DescriptorEncoder<'_>, totals: Vec<(Named, u64)>) -> fmt::Result {
+        self.encode(encoder, totals, ConstCounter::new)
+    }
+
     pub fn encode_sizes(&self, encoder: &mut DescriptorEncoder<'_>, sizes: Vec<(Named, u64)>) -> fmt::Result {
         self.encode(encoder, sizes, |size| ConstGauge::new(i64::try_from(size).unwrap_or(i64::MAX)))
     }

@@ -98,6 +98,9 @@ async fn a_replay_leaves_bookies_alone_as_long_as_the_bucket_serves() {
     assert_eq!(count(&client, Start::Earliest, written).await, written);
     let from_bookies = |name: &str| world.gateways[name].counted("esker_gateway_bookie_reads");
     assert_eq!(from_bookies("gateway-3"), 0);
+    let told = world.gateways["gateway-3"].metrics();
+    let tiers: Vec<_> = told.lines().filter(|line| line.starts_with("esker_topic_tier_read_bytes_total")).collect();
+    assert!(tiers.len() == 1 && tiers[0].contains(r#"{topic="old",tier="bucket"}"#), "{tiers:?}");
     assert_eq!(count(&client, Start::Offset(i64::from(written) - 10), written).await, 10);
     assert!(from_bookies("gateway-3") > 0, "who reads nothing older finds it on bookies");
 

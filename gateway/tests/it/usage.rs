@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use esker_client::native::UsageBy;
 use esker_client::{Admin, Client, ClientConfig};
-use esker_kafka::code;
+use esker_kafka::{code, fetch};
 use esker_types::Quorum;
 use esker_wire::batch::Compression;
 
-use crate::kafka_client::{Kafka, batch};
+use crate::kafka_client::{Kafka, batch, fetch_of};
 use crate::world::{World, producer, read_all, send, within};
 
 const GATEWAYS: [&str; 2] = ["gateway-1", "gateway-2"];
@@ -122,4 +122,40 @@ async fn who_does_not_answer_is_named() {
         }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copies_and_readers_in_other_zones_are_on_the_bill() {
+    let mut world = World::new(3, Quorum { write: 3, ack: 3 }).await;
+    for name in GATEWAYS {
+        let change = |config: &mut esker_gateway::Config| {
+            config.kafka.listen = "127.0.0.1:0".to_owned();
+            config.zone = "zone-1".to_owned();
+        };
+        world.start_gateway_with(name, change).await;
+    }
+    Kafka::connect(&world, GATEWAYS[0]).await.create("t", 1, &[]).await;
+    let mut kafka = Kafka::connect(&world, &world.owner("t", 0).expect("owned")).await;
+    let sent = batch(Compression::None, 7, &[&"x".repeat(10_000)], None).into_bytes();
+    let bytes = sent.len() as u64;
+    assert_eq!(kafka.produce(9, "t", 0, sent).await.error_code, code::NONE);
+    for rack in ["zone-1", "zone-2", ""] {
+        kafka.fetch(12, fetch::Request { rack_id: rack.to_owned(), ..fetch_of("t", &[(0, 0)], 20_000) }).await;
+    }
+    let into = |to: &str| {
+        [1, 2, 3].map(|n| sum(&world, &format!(r#"esker_zone_sent_bytes_total{{zone="zone-{n}",to="{to}"}}"#)))
+    };
+    assert_eq!((into("bookies"), into("readers")), ([bytes; 3], [bytes, bytes, 0]));
+    assert_eq!(sum(&world, r#"esker_topic_tier_read_bytes_total{topic="t",tier="memory"}"#), 3 * bytes);
+    for name in GATEWAYS {
+        let admin = world.client(&[name]).await.admin();
+        let bill = admin.bill().await.expect("told");
+        let amounts = bill.rows.iter().find(|row| row.topic == "t").expect("its row").amounts;
+        let once = admin.usage(UsageBy::Topic, false).await.expect("told").rows[0].bookie_bytes;
+        assert!(once > bytes && amounts.disk_bytes == 3 * once && bill.prices.is_none(), "{once}: {bill:?}");
+        // Two copies and one reader, in the time that the gateways have run, which is told in whole seconds.
+        let month = |seconds: u64| 3 * bytes * 730 * 3_600 / seconds.max(1);
+        let expected = month(bill.measured_seconds + 1) * 9 / 10..=month(bill.measured_seconds);
+        assert!(expected.contains(&amounts.cross_zone_bytes), "{expected:?}: {bill:?}");
+    }
 }

@@ -110,7 +110,7 @@ impl World {
             expect_boot_no,
             durable_lsn: 0,
             address: format!("inproc:{name}"),
-            zone: String::new(),
+            zone: format!("zone-{id}"),
             version: esker_metadata_core::VERSION_MAX,
             replaces: None,
         };

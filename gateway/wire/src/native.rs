@@ -7,6 +7,7 @@ use std::time::Duration;
 
 pub mod about;
 pub mod admin;
+pub mod bill;
 pub mod cluster;
 pub mod groups;
 pub mod metadata;
@@ -18,6 +19,7 @@ pub mod usage;
 
 pub use about::*;
 pub use admin::*;
+pub use bill::*;
 pub use cluster::*;
 pub use groups::*;
 pub use metadata::*;

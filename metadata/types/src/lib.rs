@@ -5,6 +5,7 @@ pub mod about;
 pub mod checksum;
 pub mod clock;
 pub mod condition;
+pub mod consumed;
 pub mod entry;
 pub mod error;
 pub mod frame;

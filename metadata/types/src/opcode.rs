@@ -46,6 +46,7 @@ pub mod client {
     pub const CALL_FORGET_NODE: u16 = 141;
     pub const CALL_USAGE: u16 = 142;
     pub const CALL_ABOUT_NODE: u16 = 143;
+    pub const CALL_BILL: u16 = 144;
     pub const CALL_ALTER_USER: u16 = 150;
     pub const CALL_LIST_USERS: u16 = 151;
     pub const CALL_CREATE_ACLS: u16 = 152;
@@ -94,4 +95,6 @@ pub mod gateway {
     pub const LOAD: u16 = 405;
     /// Gateway to gateway: what passes through you? See [`crate::usage`].
     pub const USAGE: u16 = 406;
+    /// Gateway to gateway: what have topics consumed at yours? See [`crate::consumed`].
+    pub const CONSUMED: u16 = 407;
 }

@@ -85,6 +85,18 @@ pub struct ToldUsage {
     /// There are others behind the last one.
     #[prost(bool, tag = "3")]
     pub more: bool,
+    /// With the first part by partition: of the groups that are coordinated there.
+    #[prost(message, repeated, tag = "4")]
+    pub lags: Vec<TopicLag>,
+}
+
+/// How far the slowest groups of a topic are behind.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct TopicLag {
+    #[prost(string, tag = "1")]
+    pub topic: String,
+    #[prost(uint64, tag = "2")]
+    pub records: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

@@ -9,6 +9,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
+use super::billed::Billed;
 use super::class::Class;
 use super::error::Error;
 
@@ -32,6 +33,7 @@ struct ClassLabel {
 #[derive(Clone, Debug)]
 pub struct StoreMetrics {
     total: Counter,
+    billed: Billed,
     attempts: Family<Outcome, Counter>,
     operations: Family<Outcome, Counter>,
     seconds: Family<Operation, Histogram>,
@@ -45,6 +47,7 @@ impl Default for StoreMetrics {
     fn default() -> Self {
         Self {
             total: Counter::default(),
+            billed: Billed::default(),
             attempts: Family::default(),
             operations: Family::default(),
             seconds: Family::new_with_constructor(|| Histogram::new(exponential_buckets(500e-6, 2.0, 18))),
@@ -104,6 +107,10 @@ impl StoreMetrics {
     /// Tries of an operation that ended so. For tests and measurements.
     pub fn attempts(&self, operation: &'static str, outcome: &'static str) -> u64 {
         self.attempts.get_or_create(&Outcome { operation, outcome }).get()
+    }
+
+    pub fn billed(&self) -> &Billed {
+        &self.billed
     }
 
     /// Requests of all kinds since the start, retries included.

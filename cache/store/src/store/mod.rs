@@ -3,6 +3,7 @@
 
 mod abandoned;
 mod answer;
+mod billed;
 mod check;
 mod class;
 mod clients;
@@ -34,6 +35,7 @@ use clients::Clients;
 use open::OnAws;
 use retry::RetryBudget;
 
+pub use billed::{Billed, Requests};
 pub use check::Check;
 pub use class::Class;
 pub use error::{Error, Kind};
@@ -165,6 +167,7 @@ impl Store {
             Err(_) => Err(Error::timeout(task.operation, task.subject, limit)),
         };
         self.inner.metrics.attempted(task.operation, &result);
+        self.inner.metrics.billed().count(task.operation, task.subject);
         result
     }
 }

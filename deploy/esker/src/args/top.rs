@@ -60,4 +60,6 @@ pub enum Order {
     Bookies,
     /// Bytes in the bucket
     Bucket,
+    /// Records that the slowest group has still to read
+    Lag,
 }

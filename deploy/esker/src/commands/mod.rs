@@ -1,6 +1,7 @@
 //! The commands that talk to a cluster, one file per word.
 
 pub mod acl;
+mod bill;
 pub mod bucket;
 mod check;
 pub mod config;

@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Write};
 
 use anyhow::{Context, Result, bail};
 use esker_client::native::{Usage, UsageBy, UsageRow};
-use esker_client::{Admin, Error, ErrorCode};
+use esker_client::{Error, ErrorCode};
 use esker_console::text;
 use esker_types::usage::Flow;
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ pub async fn run(args: Top) -> Result<()> {
     let most = args.rows.unwrap_or(if args.once || args.output.json { 0 } else { ROWS });
     let mut silent = Vec::new();
     loop {
-        let mut usage = ask(&admin, by, args.internal).await?;
+        let mut usage = of_newer(admin.usage(by, args.internal).await, "does not tell who makes the traffic")?;
         sort(&mut usage.rows);
         if usage.silent != silent {
             usage.silent.iter().for_each(|name| eprintln!("{}", missing(name)));
@@ -52,11 +52,10 @@ fn write(shown: &str) -> Result<bool> {
     }
 }
 
-async fn ask(admin: &Admin, by: UsageBy, internal: bool) -> Result<Usage> {
-    match admin.usage(by, internal).await {
-        Err(error) if is_older(&error) => {
-            bail!("the gateway is of an older version, which does not tell who makes the traffic: upgrade it")
-        }
+/// The answer to a call that not all versions know. `lacks`: what is said of one that does not.
+pub fn of_newer<T>(answer: Result<T, Error>, lacks: &str) -> Result<T> {
+    match answer {
+        Err(error) if is_older(&error) => bail!("the gateway is of an older version, which {lacks}: upgrade it"),
         told => Ok(told?),
     }
 }

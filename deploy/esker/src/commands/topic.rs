@@ -79,6 +79,7 @@ fn list(topics: &[TopicInfo], usage: BTreeMap<String, UsageRow>, sort: Order, js
         Order::Out => Some(|row| row.flow.bytes_out),
         Order::Bookies => Some(|row| row.bookie_bytes),
         Order::Bucket => Some(|row| row.object_bytes),
+        Order::Lag => Some(|row| row.lag_records.unwrap_or(0)),
     };
     if let Some(size) = size {
         // Stable: equal ones stay in the order of their names.
@@ -91,6 +92,7 @@ fn list(topics: &[TopicInfo], usage: BTreeMap<String, UsageRow>, sort: Order, js
                 top::add_flow(&mut document, &usage.flow);
                 document["bookie_bytes"] = usage.bookie_bytes.into();
                 document["bucket_bytes"] = usage.object_bytes.into();
+                document["lag"] = usage.lag_records.into();
             }
             println!("{document}");
         }
@@ -105,9 +107,13 @@ fn list(topics: &[TopicInfo], usage: BTreeMap<String, UsageRow>, sort: Order, js
             cell(|row| row.flow.bytes_out),
             cell(|row| row.bookie_bytes),
             cell(|row| row.object_bytes),
+            usage.and_then(|row| row.lag_records).map_or_else(|| "-".to_owned(), esker_console::text::number),
         ]
     };
-    table::print(&["TOPIC", "PARTS", "IN/s", "OUT/s", "BOOKIES", "BUCKET"], &rows.iter().map(row).collect::<Vec<_>>());
+    table::print(
+        &["TOPIC", "PARTS", "IN/s", "OUT/s", "BOOKIES", "BUCKET", "LAG"],
+        &rows.iter().map(row).collect::<Vec<_>>(),
+    );
 }
 
 fn describe<'a>(topic: &TopicInfo, owner: impl Fn(u64) -> &'a str, json: bool) {

@@ -66,7 +66,7 @@ async fn operators_see_which_topic_grows_and_who_makes_the_traffic() {
         // What scripts read stays: the name, then the partitions.
         let list = world.text(&["topic", "list"]);
         let words: Vec<Vec<&str>> = list.lines().map(|line| line.split_whitespace().collect()).collect();
-        assert_eq!(words[0], ["TOPIC", "PARTS", "IN/s", "OUT/s", "BOOKIES", "BUCKET"]);
+        assert_eq!(words[0], ["TOPIC", "PARTS", "IN/s", "OUT/s", "BOOKIES", "BUCKET", "LAG"]);
         assert_eq!((&words[1][..2], &words[2][..2]), (&["a-quiet-one", "1"][..], &["busy", "4"][..]));
         let sorted = world.json_lines(&["topic", "list", "--sort", "bookies", "--json"]);
         assert_eq!((&sorted[0]["name"], &sorted[0]["partitions"]), (&"busy".into(), &4.into()));
@@ -99,7 +99,7 @@ async fn operators_see_which_topic_grows_and_who_makes_the_traffic() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_are_listed_with_those_furthest_behind_first() {
-    let broker = Standalone::start(&[]).await;
+    let broker = Standalone::start(&["--set", "gateway.groups.lag-max.b-behind=1s"]).await;
     block_in_place(|| {
         broker.ok(&["topic", "create", "t"]);
         write(broker.command(&["produce", "t"]));
@@ -119,6 +119,13 @@ async fn groups_are_listed_with_those_furthest_behind_first() {
         let words: Vec<Vec<&str>> = list.lines().map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(words[0], ["GROUP", "STATE", "PROTOCOL", "MEMBERS", "LAG", "BEHIND"]);
         assert_eq!(words[3][..5], ["a-done", "Empty", "consumer", "0", "0"]);
+        until("a topic is as far behind as its slowest group", || text(&["topic", "list"]).ends_with(" 1,999\n"));
+        until("the group with a limit is told of", || {
+            // Makes the gateway look anew.
+            text(&["group", "list"]);
+            broker.run(&["cluster", "check"]).stdout.starts_with(b"group-late: Group behind")
+        });
+        assert_eq!(broker.metric("esker_condition"), Some(1.0), "and no other");
     });
 }
 
@@ -136,6 +143,32 @@ async fn a_live_list_goes_on_until_nobody_reads_it() {
         let mut said = String::new();
         child.stderr.take().expect("piped").read_to_string(&mut said).expect("text");
         assert!(child.wait().expect("ends").success() && said.is_empty(), "{said}");
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bill_has_what_is_in_the_bucket_and_what_it_took_to_put_it_there() {
+    let prices = "gateway.prices={ currency = 'EUR', bucket-gib-month = 1073741824 }";
+    let broker = Standalone::start(&["--set", prices, "--set", "gateway.objects.share-below=0B"]).await;
+    block_in_place(|| {
+        broker.ok(&["topic", "create", "a-quiet-one"]);
+        broker.ok(&["topic", "create", "t", "--config", "segment.ms=100"]);
+        write(broker.command(&["produce", "t"]));
+        let text = |args: &[&str]| String::from_utf8(broker.ok(args)).expect("UTF-8");
+        let dearest = || {
+            let told = text(&["cluster", "bill", "--json"]);
+            serde_json::from_str::<Value>(told.lines().next().expect("a row")).expect("a document a line")
+        };
+        until("a segment is in the bucket", || number(&dearest(), "bucket_bytes") > 0);
+        let row = dearest();
+        assert_eq!((&row["topic"], &row["cross_zone_bytes"]), (&"t".into(), &0.into()));
+        assert!(number(&row, "bucket_bytes") < 30 * LINES as u64, "as it is after compression: {row}");
+        assert!(number(&row, "bucket_writes") > 0 && number(&row, "bucket_reads") > 0, "written and read back: {row}");
+        assert_eq!(row["costs"]["total"].as_f64(), row["bucket_bytes"].as_f64(), "a euro for each byte");
+        assert!(text(&["cluster", "bill"]).contains(".00 EUR a month"));
+        for name in ["cpu_seconds_total", "resident_memory_bytes", "open_fds"] {
+            assert!(broker.metric(&format!("process_{name}")) > Some(0.0), "{name}");
+        }
     });
 }
 

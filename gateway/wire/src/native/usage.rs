@@ -71,4 +71,7 @@ pub struct UsageRow {
     /// Bytes of a topic in the bucket, as they were before compression there. Most are on bookies too for a while.
     #[prost(uint64, tag = "6")]
     pub object_bytes: u64,
+    /// Records of a topic that its slowest group has still to read. None: no group reads it, or that is not known.
+    #[prost(uint64, optional, tag = "7")]
+    pub lag_records: Option<u64>,
 }

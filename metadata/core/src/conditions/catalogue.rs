@@ -20,6 +20,7 @@ pub enum Code {
     Damage,
     DiskSlow,
     AppendsSlow,
+    GroupLate,
     Versions,
 }
 
@@ -48,7 +49,7 @@ const fn secs(n: u64) -> Duration {
 const MINUTE: u64 = 60;
 
 /// In the order of [`Code`].
-const CATALOGUE: [Entry; 16] = [
+const CATALOGUE: [Entry; 17] = [
     Entry {
         code: Code::WritesBlocked,
         name: "writes-blocked",
@@ -200,6 +201,17 @@ const CATALOGUE: [Entry; 16] = [
         next: "Look for slow disks (disk-slow), and for gateways and bookies without CPU time to spare",
         begins_after: secs(5 * MINUTE),
         ends_after: secs(5 * MINUTE),
+    },
+    Entry {
+        code: Code::GroupLate,
+        name: "group-late",
+        severity: Warn,
+        title: "Group behind",
+        harm: "what it feeds is out of date, and retention may delete records that it has not read",
+        next: "See with `esker group describe` whether it has members, and which partitions stand still",
+        // Its limit is a time already.
+        begins_after: secs(0),
+        ends_after: secs(30),
     },
     Entry {
         code: Code::Versions,
