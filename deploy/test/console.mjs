@@ -22,6 +22,7 @@ const PAGES = {
   reset: "/group/reset?name=billing&to=oldest",
   nodes: "/nodes",
   node: "/node?role=gateway&name=gateway-1",
+  costs: "/costs",
   conditions: "/conditions",
   events: "/events",
   login: "/login",

@@ -1,6 +1,6 @@
 //! Asks all nodes what they know of that needs a person.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use esker_metadata_client::{Board, MetadataStore, View};
 use esker_metadata_core::conditions::{self, Code, Finding};
 use esker_metadata_core::{BookieState, State};
 use esker_net::{Address, Pool, RpcError};
-use esker_types::condition::{AskConditions, Conditions};
+use esker_types::condition::{AskConditions, Conditions, EventInfo};
 use esker_types::{ConditionInfo, Role, opcode};
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -25,6 +25,10 @@ pub struct Told {
     /// The worst first.
     pub conditions: Vec<ConditionInfo>,
     pub members: Vec<Member>,
+    /// If they were asked for; the newest first.
+    events: Vec<EventInfo>,
+    /// See [`Conditions::full_in`].
+    pub full_in: BTreeMap<u64, u64>,
     /// Nodes that should answer and did not, by role and name.
     silent: BTreeSet<(Role, String)>,
 }
@@ -62,38 +66,48 @@ impl Round {
         if let Some((_, told)) = last.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
             return told.clone();
         }
-        let told = Arc::new(self.ask_now().await);
+        let told = Arc::new(self.ask_now(AskConditions { events: false }).await);
         *last = Some((Instant::now(), told.clone()));
         told
     }
 
-    async fn ask_now(&self) -> Told {
+    /// What the nodes that answer remember, the newest first.
+    pub async fn events(&self) -> Vec<EventInfo> {
+        self.ask_now(AskConditions { events: true }).await.events
+    }
+
+    async fn ask_now(&self, question: AskConditions) -> Told {
         let members = self.store.members().await;
         let me = self.name.as_str();
         let voters = members.iter().map(|m| (Role::Metadata, m.name.clone(), m.address.clone()));
         let nodes: Vec<_> = self.view.read(|state| nodes(state, me)).into_iter().chain(voters).collect();
         let asked = nodes.into_iter().map(|(role, name, address)| async move {
-            let answer = tokio::time::timeout(ANSWER, self.ask_one(role, &address)).await;
+            let answer = tokio::time::timeout(ANSWER, self.ask_one(role, &address, question)).await;
             answer.ok().flatten().ok_or((role, name))
         });
-        let (mut told, mut silent) = (self.board.conditions(), BTreeSet::new());
+        let Conditions { conditions: mut told, mut events, mut full_in } = self.board.tell(question);
+        let mut silent = BTreeSet::new();
         told.extend(self.view.read(conditions::newborn).map(|finding| at_once(finding, me)));
         for answer in join_all(asked).await {
             match answer {
-                Ok(conditions) => told.extend(conditions),
+                Ok(answer) => {
+                    told.extend(answer.conditions);
+                    events.extend(answer.events);
+                    full_in.extend(answer.full_in);
+                }
                 Err(node) => {
                     told.push(silence(node.0, &node.1, me));
                     silent.insert(node);
                 }
             }
         }
-        Told { conditions: conditions::merge(told), members, silent }
+        Told { conditions: conditions::merge(told), members, events: conditions::merge_events(events), full_in, silent }
     }
 
     /// None: it does not answer.
-    async fn ask_one(&self, role: Role, address: &str) -> Option<Vec<ConditionInfo>> {
+    async fn ask_one(&self, role: Role, address: &str, question: AskConditions) -> Option<Conditions> {
         let address: Address = address.parse().ok()?;
-        let ask = || self.pool.ask::<Conditions>(&address, role, opcode::CONDITIONS, &AskConditions {}, ANSWER);
+        let ask = || self.pool.ask::<Conditions>(&address, role, opcode::CONDITIONS, &question, ANSWER);
         let answer = match ask().await {
             // Its last dial may have failed a moment ago, and it is back now.
             Err(RpcError::NotSent(_)) => {
@@ -103,9 +117,9 @@ impl Round {
             other => other,
         };
         match answer {
-            Ok(answer) => Some(answer.conditions),
+            Ok(answer) => Some(answer),
             // It lives. A version that does not know the question has nothing to tell.
-            Err(RpcError::Remote(_)) => Some(Vec::new()),
+            Err(RpcError::Remote(_)) => Some(Conditions::default()),
             Err(error) => {
                 tracing::debug!(%address, %error, "a node does not tell its conditions");
                 None

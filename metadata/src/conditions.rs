@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use esker_metadata_client::{Board, LOOK_EVERY};
-use esker_metadata_core::conditions::{self, Code, Filling, Finding, Survey, Tally, Voters};
+use esker_metadata_core::conditions::{self, Code, Filling, Finding, Roster, Survey, Tally, Voters};
 use esker_metadata_core::{BookieState, State};
 use esker_net::{Address, Pool, RpcError};
 use esker_types::condition::{AskConditions, Conditions, Spoken};
@@ -59,6 +59,11 @@ struct Memory {
     tally: Option<Tally>,
     disks: BTreeMap<BookieId, Filling>,
     backups_fail_since: Option<Instant>,
+    /// Seconds until disks are full, by bookie.
+    full_in: BTreeMap<u64, u64>,
+    /// None: this node was out of touch at the last look.
+    roster: Option<Roster>,
+    leads: bool,
 }
 
 impl Watcher {
@@ -71,6 +76,9 @@ impl Watcher {
             tally: None,
             disks: BTreeMap::new(),
             backups_fail_since: None,
+            full_in: BTreeMap::new(),
+            roster: None,
+            leads: false,
         };
         let look = async {
             loop {
@@ -83,9 +91,11 @@ impl Watcher {
 
     async fn look(&self, memory: &mut Memory) {
         let leads = self.leadership.is_established() && self.leadership.has_quorum();
-        if leads || (!self.leadership.leads() && self.contact.leader_lives(self.lease)) {
+        let in_touch = leads || (!self.leadership.leads() && self.contact.leader_lives(self.lease));
+        if in_touch {
             memory.confirmed = Instant::now();
         }
+        self.note_nodes(memory, leads, in_touch);
         // Before its birth a cluster has no quorum to lose.
         let born = self.applied.read(|state| state.cluster().is_some());
         let silence = if born { memory.confirmed.elapsed() } else { Duration::ZERO };
@@ -104,6 +114,19 @@ impl Watcher {
             found.extend(self.backups(memory));
         }
         self.board.look_if(leads, "cluster", found);
+        self.board.foresee(if in_touch { memory.full_in.clone() } else { BTreeMap::new() });
+    }
+
+    /// Every voter does, so that events outlive one of them. What a node hears when it catches up did not happen now.
+    fn note_nodes(&self, memory: &mut Memory, leads: bool, in_touch: bool) {
+        let roster = in_touch.then(|| self.applied.read(Roster::of));
+        if let (Some(now), Some(before)) = (&roster, &memory.roster) {
+            now.since(before).into_iter().for_each(|what| self.board.note(what));
+        }
+        if leads && !memory.leads {
+            self.board.note(format!("Metadata node {} leads", self.pool.network().identity().name));
+        }
+        (memory.roster, memory.leads) = (roster, leads);
     }
 
     /// Asks the other voters whether they live.
@@ -148,7 +171,8 @@ impl Watcher {
 
 /// An error that came from there is an answer too: an older version does not know the question.
 async fn answers(pool: &Pool, address: &Address) -> bool {
-    let asked = pool.ask::<Conditions>(address, Role::Metadata, opcode::CONDITIONS, &AskConditions {}, ANSWER);
+    let asked =
+        pool.ask::<Conditions>(address, Role::Metadata, opcode::CONDITIONS, &AskConditions { events: false }, ANSWER);
     matches!(asked.await, Ok(_) | Err(RpcError::Remote(_)))
 }
 
@@ -170,12 +194,14 @@ impl Memory {
     fn filling(&mut self, state: &State) -> Vec<Finding> {
         let now = Time(u64::try_from(self.origin.elapsed().as_nanos()).unwrap_or(u64::MAX));
         self.disks.retain(|bookie, _| state.bookie(*bookie).is_some());
+        self.full_in.clear();
         let tell = state.bookies().filter(|bookie| bookie.state == BookieState::Live && bookie.disk_total > 0);
         let looked = tell.filter_map(|bookie| {
             let spare = self.tally.as_ref().map_or(0, |tally| tally.spare_bytes(bookie.id));
             let needed = bookie.disk_used.saturating_sub(spare);
             let left = bookie.disk_total.saturating_sub(needed);
             let full = self.disks.entry(bookie.id).or_default().look(now, needed, left)?;
+            self.full_in.insert(bookie.id.0, full.as_secs());
             let what = format!("{} is full in {}, at this hour's pace", bookie.name, Spoken(full));
             (full <= FULL_WITHIN).then(|| Finding::new(Code::DiskFilling, &bookie.name, what))
         });

@@ -277,6 +277,13 @@ pub enum Cluster {
         #[command(flatten)]
         output: Output,
     },
+    /// Conditions that began and ended, nodes that came and went. Example: esker cluster events | tail
+    Events {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Whether a person is needed: exit status 1, and what to do. Example: esker cluster check || mail -s esker admin
     Check(Check),
     /// Allow the formats of the newest version, after every node runs it. Example: esker cluster finalize

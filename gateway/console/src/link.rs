@@ -3,16 +3,21 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use esker_client::native::{ClusterStatus, GroupInfo, TopicInfo};
+use esker_client::native::{Bill, ClusterStatus, GroupInfo, TopicInfo, Usage, UsageBy};
 use esker_client::{Client, ClientConfig, Error, ErrorCode, Identity};
 use parking_lot::Mutex;
 
+use crate::bill;
 use crate::draw::cluster::by_number;
+use crate::events::{self, Event};
 use crate::fresh::Fresh;
-use crate::history::{Event, History, now_ms};
+use crate::growth::Growth;
 
 /// No topic can have this name: to ask for it shows who may ask at all.
 const NO_TOPIC: &str = "__";
+/// See [`Link::glance`]: so long a page waits, and so long the question goes on.
+const GLANCE: Duration = Duration::from_millis(250);
+const LATE: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct Link {
@@ -20,7 +25,10 @@ pub struct Link {
     status: Arc<Fresh<ClusterStatus>>,
     topics: Arc<Fresh<Vec<Topic>>>,
     groups: Arc<Fresh<Vec<GroupInfo>>>,
-    history: Arc<Mutex<History>>,
+    usage: Arc<Fresh<Usage>>,
+    bill: Arc<Fresh<Bill>>,
+    events: Arc<Fresh<Vec<Event>>>,
+    growth: Arc<Mutex<Growth>>,
 }
 
 /// What the list of topics tells of one.
@@ -40,19 +48,19 @@ impl Link {
             Some(identity) => Client::connect_by(config, identity).await?,
             None => Client::connect(config).await?,
         };
-        let (status, topics, groups) = (Arc::default(), Arc::default(), Arc::default());
-        Ok(Self { client, status, topics, groups, history: Arc::default() })
+        let (status, topics, groups, usage, bill, events, growth) = Default::default();
+        Ok(Self { client, status, topics, groups, usage, bill, events, growth })
     }
 
     /// A few seconds old at most.
     pub async fn status(&self) -> Result<Arc<ClusterStatus>, Error> {
-        let (admin, history) = (self.client.admin(), self.history.clone());
+        let (admin, growth) = (self.client.admin(), self.growth.clone());
         let fetch = async move {
             let mut status = admin.cluster_status().await?;
             status.metadata.sort_by(|a, b| by_number(&a.name).cmp(&by_number(&b.name)));
             status.bookies.sort_by(|a, b| by_number(&a.name).cmp(&by_number(&b.name)));
             status.gateways.sort_by(|a, b| by_number(&a.name).cmp(&by_number(&b.name)));
-            history.lock().note(&status, now_ms(), Instant::now());
+            growth.lock().note(&status, Instant::now());
             Ok(status)
         };
         self.status.get(fetch).await
@@ -71,14 +79,42 @@ impl Link {
         self.groups.get(async move { admin.list_groups().await }).await
     }
 
-    /// What has changed while somebody was looking, the newest first.
-    pub fn events(&self) -> Vec<Event> {
-        self.history.lock().events()
+    /// What passes and what is stored, by topic, in the order of their names.
+    pub async fn usage(&self) -> Result<Arc<Usage>, Error> {
+        let admin = self.client.admin();
+        self.usage.get(async move { admin.usage(UsageBy::Topic, true).await }).await
+    }
+
+    /// The dearest first.
+    pub async fn bill(&self) -> Result<Arc<Bill>, Error> {
+        let admin = self.client.admin();
+        let fetch = async move {
+            let mut bill = admin.bill().await?;
+            bill::sort(&mut bill);
+            Ok(bill)
+        };
+        self.bill.get(fetch).await
+    }
+
+    /// The newest first.
+    pub async fn events(&self) -> Result<Arc<Vec<Event>>, Error> {
+        let admin = self.client.admin();
+        self.events.get(async move { events::list(&admin).await }).await
+    }
+
+    /// For what a page can do without: a node that is silent must not hold it up. What comes late is there for the next look.
+    pub async fn glance<T, F>(self: &Arc<Self>, ask: impl FnOnce(Arc<Self>) -> F) -> Option<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        let asked = tokio::spawn(tokio::time::timeout(LATE, ask(self.clone())));
+        tokio::time::timeout(GLANCE, asked).await.ok()?.ok()?.ok()?.ok()
     }
 
     /// Bytes by which bookies and bucket grow in a second.
     pub fn growth(&self) -> (Option<u64>, Option<u64>) {
-        self.history.lock().growth()
+        self.growth.lock().pace()
     }
 
     /// The login has ended: the cluster lets this user do nothing any more.
@@ -95,6 +131,9 @@ impl Link {
         self.status.forget_old();
         self.topics.forget_old();
         self.groups.forget_old();
+        self.usage.forget_old();
+        self.bill.forget_old();
+        self.events.forget_old();
     }
 }
 

@@ -119,6 +119,16 @@ pub fn count(n: impl Number, one: &str) -> String {
     if n.value() == 1 { format!("1 {one}") } else { format!("{} {one}s", number(n)) }
 }
 
+/// Seconds as people say them: `4 min`.
+pub fn spoken(seconds: impl Number) -> String {
+    Spoken(Duration::from_secs(u64::try_from(seconds.value()).unwrap_or(0))).to_string()
+}
+
+/// [`moment`] without the milliseconds.
+pub fn second(ms: impl Number) -> String {
+    moment(ms).split('.').next().unwrap_or_default().to_owned()
+}
+
 /// Milliseconds since the epoch, as `2026-01-31 12:00:00.123`, in UTC; a dash for none.
 pub fn moment(ms: impl Number) -> String {
     let ms = ms.value();

@@ -10,7 +10,8 @@ use esker_types::error::ErrorInfo;
 use esker_types::load::Plan;
 use esker_types::{BookieId, ErrorCode, GatewayId, Role};
 use esker_wire::native::{
-    BookieStatus, Check, Checked, ClusterStatus, GatewayStatus, GetClusterStatus, GetPlan, MetadataNodeStatus,
+    BookieStatus, Check, Checked, ClusterStatus, GatewayStatus, GetClusterStatus, GetEvents, GetPlan, ListedEvents,
+    MetadataNodeStatus,
 };
 
 use super::{Caller, stored};
@@ -34,6 +35,7 @@ pub async fn status(caller: Caller<'_>, _: GetClusterStatus) -> Result<ClusterSt
     for gateway in status.gateways.iter_mut().filter(|gateway| told.silent(Role::Gateway, &gateway.name)) {
         gateway.live = false;
     }
+    status.bookies.iter_mut().for_each(|bookie| bookie.full_in_seconds = told.full_in.get(&bookie.id).copied());
     // The quorum's own members are not rows of its state machine.
     status.metadata = told.members.iter().map(|member| metadata_node(member, &told)).collect();
     (status.conditions, status.checked) = (told.conditions.clone(), true);
@@ -44,6 +46,11 @@ pub async fn status(caller: Caller<'_>, _: GetClusterStatus) -> Result<ClusterSt
 pub async fn check(caller: Caller<'_>, _: Check) -> Result<Checked, ErrorInfo> {
     caller.demand(Operation::Describe, Resource::Cluster)?;
     Ok(Checked { conditions: caller.gateway.round.ask().await.conditions.clone() })
+}
+
+pub async fn events(caller: Caller<'_>, _: GetEvents) -> Result<ListedEvents, ErrorInfo> {
+    caller.demand(Operation::Describe, Resource::Cluster)?;
+    Ok(ListedEvents { events: caller.gateway.round.events().await })
 }
 
 /// What the controller would move now.
@@ -109,6 +116,7 @@ fn describe(state: &State) -> ClusterStatus {
             disk_total: bookie.disk_total,
             disk_used: bookie.disk_used,
             version: bookie.version,
+            full_in_seconds: None,
         }
     });
     let bookies: Vec<BookieStatus> = bookies.collect();

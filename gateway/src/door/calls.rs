@@ -56,6 +56,7 @@ async fn answer(caller: Caller<'_>, frame: &Frame) -> Option<Frame> {
         opcode::client::CALL_MOVE_PARTITION => call!(moves::move_partition),
         opcode::client::CALL_CLUSTER_STATUS => call!(cluster::status),
         opcode::client::CALL_CHECK => call!(cluster::check),
+        opcode::client::CALL_EVENTS => call!(cluster::events),
         opcode::client::CALL_PLAN => call!(cluster::plan),
         opcode::client::CALL_USAGE => call!(usage::get),
         opcode::client::CALL_BILL => call!(bill::get),

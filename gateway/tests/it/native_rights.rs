@@ -62,6 +62,7 @@ fn of_operators() -> Vec<Frame> {
         Frame::new(op::CALL_CLUSTER_STATUS, 1, &GetClusterStatus {}),
         Frame::new(op::CALL_CHECK, 1, &Check {}),
         Frame::new(op::CALL_BILL, 1, &GetBill::default()),
+        Frame::new(op::CALL_EVENTS, 1, &GetEvents {}),
         Frame::new(op::CALL_PLAN, 1, &GetPlan {}),
         Frame::new(op::CALL_USAGE, 1, &GetUsage { by: UsageBy::Client as i32, ..GetUsage::default() }),
         Frame::new(op::CALL_USAGE, 1, &GetUsage { by: UsageBy::Gateway as i32, ..GetUsage::default() }),

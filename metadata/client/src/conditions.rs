@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use esker_metadata_core::conditions::{Code, Condition, Finding, Table, quorum};
-use esker_types::condition::Conditions;
+use esker_metadata_core::conditions::{Code, Condition, Events, Finding, Table, quorum};
+use esker_types::condition::{AskConditions, Conditions};
 use esker_types::{ConditionInfo, Frame, Severity, Time};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -28,6 +28,8 @@ struct Inner {
     origin: Instant,
     /// By who looks: each finds all that it knows of at every look.
     observers: Mutex<BTreeMap<&'static str, Observer>>,
+    events: Mutex<Events>,
+    full_in: Mutex<BTreeMap<u64, u64>>,
 }
 
 #[derive(Default)]
@@ -45,7 +47,8 @@ impl std::fmt::Debug for Board {
 
 impl Board {
     pub fn new(node: impl Into<String>) -> Self {
-        Self { inner: Arc::new(Inner { node: node.into(), origin: Instant::now(), observers: Mutex::default() }) }
+        let (observers, events, full_in) = Default::default();
+        Self { inner: Arc::new(Inner { node: node.into(), origin: Instant::now(), observers, events, full_in }) }
     }
 
     fn now(&self) -> Time {
@@ -77,11 +80,16 @@ impl Board {
         for (key, condition) in &observer.logged {
             if !logged.contains_key(key) {
                 log_begin(condition, now);
+                let Finding { code, what, .. } = &condition.finding;
+                self.inner.events.lock().note(now, "condition", format!("{}: {what}", code.entry().title));
             }
         }
         if speaks {
             let over = logged.iter().filter(|(key, _)| !observer.logged.contains_key(key));
-            over.for_each(|(_, condition)| log_end(condition, now));
+            for ((code, subject), condition) in over {
+                log_end(condition, now);
+                self.inner.events.lock().note(now, "over", format!("{} ({subject})", code.entry().title));
+            }
         }
     }
 
@@ -98,7 +106,22 @@ impl Board {
 
     /// Answers `opcode::CONDITIONS`.
     pub fn answer(&self, frame: &Frame) -> Frame {
-        frame.answer(&Conditions { conditions: self.conditions() })
+        frame.answer(&self.tell(frame.decode_control().unwrap_or_default()))
+    }
+
+    pub fn tell(&self, ask: AskConditions) -> Conditions {
+        let events = if ask.events { self.inner.events.lock().told(self.now(), &self.inner.node) } else { Vec::new() };
+        Conditions { conditions: self.conditions(), events, full_in: self.inner.full_in.lock().clone() }
+    }
+
+    /// A node came, went or changed.
+    pub fn note(&self, what: String) {
+        self.inner.events.lock().note(self.now(), "node", what);
+    }
+
+    /// See [`Conditions::full_in`].
+    pub fn foresee(&self, full_in: BTreeMap<u64, u64>) {
+        *self.inner.full_in.lock() = full_in;
     }
 
     /// Looks each second whether metadata has a quorum, until `cancel`. For processes that keep a session there.
@@ -170,5 +193,9 @@ mod tests {
         assert_eq!(told, ["quorum-lost", "disk-full"]);
         board.look_at(at(5), true, "quorum", None);
         assert_eq!(codes(&board, at(5)).len(), 1);
+        let events = board.tell(AskConditions { events: true }).events;
+        let kinds: Vec<&str> = events.iter().map(|event| event.kind.as_str()).collect();
+        assert_eq!(kinds, ["condition", "condition", "over"], "each is remembered once");
+        assert_eq!(board.tell(AskConditions { events: false }).events, []);
     }
 }

@@ -1,6 +1,7 @@
 //! What needs a person, as nodes tell it each other and clients. Its texts travel along, so that an old program can show a
 //! condition that it does not know. `esker-metadata-core` has the list of those that there are.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -57,13 +58,38 @@ pub struct ConditionInfo {
 
 /// `opcode::CONDITIONS`, to any node.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct AskConditions {}
+pub struct AskConditions {
+    /// What has happened lately too.
+    #[prost(bool, tag = "1")]
+    pub events: bool,
+}
 
 /// Its answer: those that the node knows of itself, and if it leads the metadata quorum those of the cluster.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Conditions {
     #[prost(message, repeated, tag = "1")]
     pub conditions: Vec<ConditionInfo>,
+    #[prost(message, repeated, tag = "2")]
+    pub events: Vec<EventInfo>,
+    /// From metadata nodes: seconds until the disk of a bookie is full, by its id. Those that do not fill are left out.
+    #[prost(btree_map = "uint64, uint64", tag = "3")]
+    pub full_in: BTreeMap<u64, u64>,
+}
+
+/// Something that a node saw happen.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct EventInfo {
+    /// How long ago.
+    #[prost(uint64, tag = "1")]
+    pub age_ms: u64,
+    /// `condition`: one began; `over`: one ended; `node`: one came, went or changed.
+    #[prost(string, tag = "2")]
+    pub kind: String,
+    #[prost(string, tag = "3")]
+    pub what: String,
+    /// Who saw it.
+    #[prost(string, tag = "4")]
+    pub node: String,
 }
 
 /// The line for a person: `NOT WRITABLE for 41 s: 1 of 2 bookies needed. Start bookie-2`.

@@ -54,6 +54,7 @@ pub mod client {
     pub const CALL_DELETE_ACLS: u16 = 154;
     pub const CALL_ALTER_QUOTA: u16 = 155;
     pub const CALL_LIST_QUOTAS: u16 = 156;
+    pub const CALL_EVENTS: u16 = 157;
 }
 
 /// To bookies, 200-299.

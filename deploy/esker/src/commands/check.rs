@@ -90,7 +90,8 @@ pub async fn by_metadata(quorum: &Quorum) -> Result<Vec<ConditionInfo>, String> 
 
 async fn ask(pool: &Pool, server: &str) -> Result<Vec<ConditionInfo>, String> {
     let address: Address = server.parse().map_err(|error| format!("{server}: {error}"))?;
-    let asked = pool.ask::<Conditions>(&address, Role::Metadata, opcode::CONDITIONS, &AskConditions {}, ANSWER);
+    let asked =
+        pool.ask::<Conditions>(&address, Role::Metadata, opcode::CONDITIONS, &AskConditions { events: false }, ANSWER);
     match asked.await {
         Ok(answer) => Ok(answer.conditions),
         Err(RpcError::Remote(info)) if info.error_code() == Some(ErrorCode::UnknownOpcode) => {

@@ -10,6 +10,7 @@ pub mod console;
 pub mod consume;
 pub mod debug;
 mod drain;
+mod events;
 mod force_close;
 pub mod group;
 pub mod help;

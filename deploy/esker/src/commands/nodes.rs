@@ -24,10 +24,11 @@ pub async fn bookie(command: BookieAdmin) -> Result<()> {
                     b.segments.to_string(),
                     told(b.disk_total).map_or_else(dash, |total| table::bytes(total.saturating_sub(b.disk_used))),
                     told(b.version.into()).map_or_else(dash, |version| version.to_string()),
+                    b.full_in_seconds.map_or_else(dash, esker_console::text::spoken),
                 ]);
             }
             if !output.json {
-                table::print(&["ID", "NAME", "ADDRESS", "STATE", "SEGMENTS", "FREE", "VERSION"], &rows);
+                table::print(&["ID", "NAME", "ADDRESS", "STATE", "SEGMENTS", "FREE", "VERSION", "FULL-IN"], &rows);
             }
         }
         BookieAdmin::Drain { id, undo, wait, connect, output } => {
@@ -58,7 +59,7 @@ pub async fn bookie(command: BookieAdmin) -> Result<()> {
 pub fn bookie_document(b: &BookieStatus) -> Value {
     json!({ "id": b.id, "name": b.name, "address": b.address, "zone": b.zone, "state": b.state, "segments": b.segments,
         "disk_total": told(b.disk_total), "disk_free": told(b.disk_total).map(|total| total.saturating_sub(b.disk_used)),
-        "version": told(b.version.into()) })
+        "version": told(b.version.into()), "full_in_seconds": b.full_in_seconds })
 }
 
 pub fn gateway_document(g: &GatewayStatus) -> Value {

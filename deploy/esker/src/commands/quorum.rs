@@ -16,7 +16,7 @@ use esker_types::{ClusterId, Role};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::{bill, check, connect, parse, plan, table, tls};
+use super::{bill, check, connect, events, parse, plan, table, tls};
 use crate::args::{Cluster, MetadataAdmin, Quorum};
 use crate::roles::{self, NodeConfig, TlsPaths};
 
@@ -63,6 +63,7 @@ pub async fn cluster(command: Cluster) -> Result<()> {
         Cluster::Status { connect, output } => status(&connect, output.json).await?,
         Cluster::Plan { connect, output } => plan::run(&connect, output.json).await?,
         Cluster::Bill { connect, output } => bill::run(&connect, output.json).await?,
+        Cluster::Events { connect, output } => events::run(&connect, output.json).await?,
         Cluster::Check(args) => check::run(args).await?,
         Cluster::Finalize { quorum } => {
             let links = links(&quorum, &quorum.metadata, false).await?;

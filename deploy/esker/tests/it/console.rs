@@ -121,7 +121,8 @@ async fn standalone_shows_what_is_in_it_and_text_stays_text() {
         let messages = browser.get("/topics/notes/messages?partition=1");
         assert!(messages.body.contains("&lt;img src=x onerror") && messages.body.contains("\\u{202e}"));
         let group = "%3Cimg%20src%3Dx%20onerror%3Dalert%281%29%3E";
-        let pages = ["/", "/topics", "/topics/notes", "/groups", "/nodes", "/conditions", "/events"].map(str::to_owned);
+        let pages = ["/", "/topics", "/topics/notes", "/groups", "/nodes", "/costs", "/conditions", "/events"]
+            .map(str::to_owned);
         let pages = pages.into_iter().chain([
             "/topics/notes/messages?partition=1".to_owned(),
             format!("/topics/notes/messages?partition=1&from={group}"),

@@ -92,7 +92,7 @@ async fn operators_see_which_topic_grows_and_who_makes_the_traffic() {
         });
         let list = world.text(&["bookie", "list"]);
         let head: Vec<&str> = list.lines().next().expect("a head").split_whitespace().collect();
-        assert_eq!(head, ["ID", "NAME", "ADDRESS", "STATE", "SEGMENTS", "FREE", "VERSION"]);
+        assert_eq!(head, ["ID", "NAME", "ADDRESS", "STATE", "SEGMENTS", "FREE", "VERSION", "FULL-IN"]);
     });
     world.cluster.stop_all().await.expect("stops by itself");
 }

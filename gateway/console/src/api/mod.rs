@@ -22,6 +22,8 @@ pub fn routes() -> Router<Arc<Callers>> {
         .route(DOCUMENT, get(|| async { ([(header::CONTENT_TYPE, "application/json")], OPENAPI) }))
         .route("/api/v1/check", get(read::check))
         .route("/api/v1/nodes", get(read::nodes))
+        .route("/api/v1/events", get(read::events))
+        .route("/api/v1/bill", get(read::bill))
         .route("/api/v1/topics", get(read::topics))
         .route("/api/v1/topics/{topic}/segments", get(read::segments))
         .route("/api/v1/topics/{topic}/records", get(read::records))

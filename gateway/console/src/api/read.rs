@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use super::answer;
 use crate::caller::Caller;
 use crate::draw::segments::state;
+use crate::events::now_ms;
 use crate::form::Params;
 use crate::groups::{Place, places};
-use crate::history::now_ms;
 use crate::pages::{Pager, TOPICS_MAX, find_topics, list_groups};
 use crate::record;
 use crate::records::{At, RECORDS_MAX, read, whole};
@@ -40,6 +40,17 @@ fn condition(of: &ConditionInfo) -> Value {
     json!({ "code": of.code, "severity": of.severity().name(), "subject": of.subject,
         "since_ms": now_ms().saturating_sub_unsigned(of.age_ms), "title": of.title, "what": of.what, "harm": of.harm,
         "next": of.next, "node": of.node })
+}
+
+pub async fn events(caller: Caller) -> Result<Response, Trouble> {
+    Ok(answer(&json!({ "events": *caller.link.events().await? })))
+}
+
+pub async fn bill(caller: Caller, Params(asked): Params<Listed>) -> Result<Response, Trouble> {
+    let bill = caller.link.bill().await?;
+    let pager = Pager::new(asked.page, bill.rows.len(), TOPICS_MAX);
+    let rows: Vec<_> = pager.cut(&bill.rows, TOPICS_MAX).iter().map(|row| crate::bill::document(&bill, row)).collect();
+    Ok(answer(&json!({ "topics": rows, "silent": bill.silent, "page": pager.page, "pages": pager.pages })))
 }
 
 pub async fn nodes(caller: Caller) -> Result<Response, Trouble> {
@@ -125,7 +136,7 @@ pub async fn groups(caller: Caller, Params(asked): Params<Listed>) -> Result<Res
     let (groups, found, pager) = list_groups(&caller, &asked.q, asked.page).await?;
     let group = |group: &crate::pages::ListedGroup| {
         json!({ "group": group.info.name, "state": group.info.state, "protocol": group.info.kind, "members": group.members,
-            "lag": group.lag })
+            "lag": group.lag, "lag_seconds": group.info.lag_seconds })
     };
     let groups: Vec<_> = groups.iter().map(group).collect();
     Ok(answer(&json!({ "groups": groups, "found": found, "page": pager.page, "pages": pager.pages })))

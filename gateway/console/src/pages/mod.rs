@@ -1,10 +1,12 @@
 //! Pages for people. Only templates make HTML, and whatever they are given stays text.
 
+mod costs;
 mod files;
 mod group;
 mod groups;
 mod login;
 mod messages;
+mod meter;
 mod node;
 mod overview;
 mod top;
@@ -42,6 +44,7 @@ pub fn routes() -> Router<Arc<Callers>> {
         .route("/group/reset", get(group::preview).post(group::reset))
         .route("/nodes", get(watch::nodes))
         .route("/node", get(node::show))
+        .route("/costs", get(costs::show))
         .route("/conditions", get(watch::conditions))
         .route("/events", get(watch::events))
         .route(LOGIN, get(login::show).post(login::log_in))

@@ -2,6 +2,7 @@ use askama::Template;
 use axum::response::Response;
 use esker_client::native::ClusterStatus;
 
+use super::meter::{Figure, figures};
 use super::render;
 use super::top::Top;
 use crate::caller::Caller;
@@ -16,6 +17,7 @@ struct Overview {
     top: Top,
     /// None: this user may not see the cluster as a whole.
     picture: Option<Picture>,
+    figures: Vec<Figure>,
 }
 
 struct Picture {
@@ -46,7 +48,7 @@ pub async fn show(caller: Caller) -> Result<Response, Trouble> {
         Err(error) if error.code() == Some(esker_client::ErrorCode::NotAuthorized) => None,
         Err(error) => return Err(error.into()),
     };
-    render(&Overview { top: Top::of(&caller, "overview").await, picture })
+    render(&Overview { top: Top::of(&caller, "overview").await, picture, figures: figures(&caller.link).await })
 }
 
 impl Picture {

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::render;
 use super::top::Top;
 use crate::caller::Caller;
-use crate::history::Event;
+use crate::events::Event;
 use crate::records::{At, RECORDS_MAX, read};
 use crate::trouble::Trouble;
 
@@ -54,7 +54,8 @@ fn age(condition: &ConditionInfo) -> Spoken {
 #[template(path = "events.html")]
 struct Events {
     top: Top,
-    events: Vec<Event>,
+    /// Or why they are not known.
+    events: Result<Arc<Vec<Event>>, String>,
     /// None: this user may not read them.
     audit: Option<Vec<Noted>>,
 }
@@ -79,7 +80,8 @@ pub async fn events(caller: Caller) -> Result<Response, Trouble> {
         Err(_) => None,
     };
     let top = Top::of(&caller, "events").await;
-    render(&Events { top, events: caller.link.events(), audit })
+    let events = caller.link.events().await.map_err(|error| error.to_string());
+    render(&Events { top, events, audit })
 }
 
 impl Noted {

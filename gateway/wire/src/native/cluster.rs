@@ -121,6 +121,9 @@ pub struct BookieStatus {
     /// The newest `cluster.version` that it can handle.
     #[prost(uint32, tag = "9")]
     pub version: u32,
+    /// Until its disk is full, at this hour's pace. None: it does not fill, or nobody can tell yet.
+    #[prost(uint64, optional, tag = "10")]
+    pub full_in_seconds: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -6,6 +6,7 @@
 
 mod catalogue;
 mod cluster;
+mod events;
 mod node;
 mod pace;
 mod survey;
@@ -13,6 +14,7 @@ mod table;
 
 pub use catalogue::{Code, Entry};
 pub use cluster::{Voters, newborn, nodes, versions, voters};
+pub use events::{Events, Roster, merge_events};
 pub use node::{certificate, quorum};
 pub use pace::{Filling, Late};
 pub use survey::{Survey, Tally};

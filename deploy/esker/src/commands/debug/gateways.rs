@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use super::node::{self, AT_ONCE, Node};
 use super::pack::Pack;
 use super::told;
-use crate::commands::{check, group, nodes, quorum, top};
+use crate::commands::{check, events, group, nodes, quorum, top};
 
 /// For one question.
 const ANSWER: Duration = Duration::from_secs(10);
@@ -37,6 +37,10 @@ pub async fn gather(pack: &mut Pack, admin: &Admin) {
         Err(why) => {
             pack.miss("cluster.json, nodes.jsonl and what each node tells", &why);
         }
+    }
+    match pack.within(ANSWER, esker_console::events::list(admin)).await {
+        Ok(told) => pack.add("events.txt", &events::lines(&told)),
+        Err(why) => pack.miss("events.txt", &why),
     }
     topics(pack, admin).await;
     match pack.within(ANSWER, admin.list_groups()).await {
