@@ -195,7 +195,8 @@ def lost_disk(cloud: Cloud, address: str) -> None:
     cloud.launch("bookie-2", address)
     cloud.hosts["bookie-2"].wait()
     cloud.until("bookie-2", "journalctl -u esker@bookie | grep new-instance")
-    cloud.shell("bookie-2", "echo ESKER_BOOKIE__NEW_INSTANCE=true >> /etc/esker/environment && systemctl restart esker@bookie")
+    cloud.until("administrator", "esker bookie replace bookie-2")
+    cloud.until("administrator", "esker bookie list | grep 'bookie-2 .* live'")
     cloud.until("administrator", "esker cluster check")
     all_there(cloud)
 

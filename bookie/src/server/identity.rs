@@ -3,7 +3,7 @@
 //! The worst that a storage node can do is to answer "I do not have it" about an entry that it once acknowledged. A
 //! wiped disk, a directory mounted at the wrong place or a copy of another node's would do so. So a directory whose
 //! cookie is not the one that the cluster has registered under this name is refused, and only the operator's
-//! `new-instance` turns it into a new, empty copy while the old instance counts as lost.
+//! word turns it into a new, empty copy while the old instance counts as lost.
 
 use esker_metadata_core::{BookieRecord, BookieState};
 use esker_types::{ClusterId, InstanceId};
@@ -34,13 +34,14 @@ pub enum IdentityError {
     NoCookie,
     #[error(
         "the cluster knows this bookie with data (instance {registered}), but the data directory is empty: mount the \
-         right disk; if the data is gone for good, set new-instance = true and it is rebuilt from other copies"
+         right disk; if the data is gone for good, run `esker bookie replace NAME` (or set new-instance = true) and \
+         it is rebuilt from other copies"
     )]
     Wiped { registered: InstanceId },
     #[error(
         "the data directory holds instance {found}, the cluster knows this bookie as instance {registered}: mount the \
-         right disk or use the right node-name; to give the registered data up, empty the directory and set \
-         new-instance = true"
+         right disk or use the right node-name; to give the registered data up, empty the directory and run \
+         `esker bookie replace NAME`"
     )]
     OtherInstance { found: InstanceId, registered: InstanceId },
     #[error("instance {0} was declared lost and may not come back: empty the data directory to start anew")]

@@ -10,17 +10,21 @@ use crate::commands::{delimiter, starting_point};
 
 mod bucket;
 mod check;
+mod cluster;
 mod config;
 mod debug;
 mod nodes;
+mod profile;
 mod rights;
 mod top;
 
 pub use bucket::{Bucket, Object, Recover};
 pub use check::Check;
+pub use cluster::{Cluster, MetadataAdmin, Quorum, Reach, Way};
 pub use config::{Config, RoleName, Show};
 pub use debug::{Bundle, Debug};
 pub use nodes::{BookieAdmin, GatewayAdmin, NodeAdmin};
+pub use profile::{Profiles, parse};
 pub use rights::{Acl, Identity, Quota as Quotas, Rule, User, Which, Whose};
 pub use top::{Order, Top};
 
@@ -55,6 +59,9 @@ pub enum Command {
     /// Birth and state of a cluster
     #[command(subcommand)]
     Cluster(Cluster),
+    /// Names for clusters, in place of their addresses and certificates
+    #[command(subcommand)]
+    Profile(Profiles),
     /// Pages about a cluster, for a browser on this machine
     Console(Console),
     /// Who makes the traffic: topics, partitions, clients or gateways, the busiest first
@@ -158,6 +165,9 @@ pub struct Role {
 /// How to reach a cluster.
 #[derive(Args, Clone)]
 pub struct Connect {
+    /// A cluster that `esker profile set` has named. Other options win over what it says, variables do not
+    #[arg(long = "cluster", id = "profile", env = "ESKER_CLUSTER", value_name = "NAME")]
+    _profile: Option<String>,
     /// Any gateway of the cluster; several separated by commas
     #[arg(long, env = "ESKER_SERVER", default_value = "127.0.0.1:4433", value_delimiter = ',')]
     pub server: Vec<String>,
@@ -193,104 +203,6 @@ pub struct Console {
     pub tls_key: Option<PathBuf>,
     #[command(flatten)]
     pub connect: Connect,
-}
-
-#[derive(Subcommand)]
-pub enum MetadataAdmin {
-    /// Add a running metadata node to the quorum. Example: esker metadata add metadata-4=10.0.0.4:4441
-    Add {
-        #[arg(value_name = "NAME=ADDRESS")]
-        node: String,
-        #[command(flatten)]
-        quorum: Quorum,
-    },
-    /// Remove a node from the quorum. Example: esker metadata remove metadata-2
-    Remove {
-        name: String,
-        #[command(flatten)]
-        quorum: Quorum,
-    },
-    /// Members of the quorum. Example: esker metadata list
-    List {
-        #[command(flatten)]
-        quorum: Quorum,
-        #[command(flatten)]
-        output: Output,
-    },
-}
-
-/// How to reach the metadata quorum itself: its ports are for nodes, so it is asked with a node's certificate.
-#[derive(Args, Clone)]
-pub struct Quorum {
-    /// Internal addresses of metadata nodes
-    #[arg(long, env = "ESKER_METADATA", default_value = "127.0.0.1:4441", value_delimiter = ',')]
-    pub metadata: Vec<String>,
-    /// Certificate authority of the nodes
-    #[arg(long)]
-    pub tls_ca: Option<PathBuf>,
-    /// A certificate with the role `admin`
-    #[arg(long)]
-    pub tls_cert: Option<PathBuf>,
-    /// Its key
-    #[arg(long)]
-    pub tls_key: Option<PathBuf>,
-}
-
-#[derive(Subcommand)]
-pub enum Cluster {
-    /// Give birth to a cluster, once. Example: esker cluster init --voters metadata-1=127.0.0.1:4441
-    Init {
-        #[arg(long, value_name = "NAME=ADDRESS", value_delimiter = ',', required = true)]
-        voters: Vec<String>,
-        /// Succeed if one of the voters belongs to a cluster already
-        #[arg(long)]
-        if_needed: bool,
-        /// Create topics when Kafka clients first name them (auto.create.topics.enable)
-        #[arg(long)]
-        auto_create_topics: bool,
-        /// Partitions of a topic that is made without saying how many
-        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-        default_partitions: u32,
-        #[command(flatten)]
-        quorum: Quorum,
-        #[command(flatten)]
-        output: Output,
-    },
-    /// Roles, health, owners. Example: esker cluster status
-    Status {
-        #[command(flatten)]
-        connect: Connect,
-        #[command(flatten)]
-        output: Output,
-    },
-    /// Which partitions will move to another gateway, and why; how busy gateways are. Example: esker cluster plan
-    Plan {
-        #[command(flatten)]
-        connect: Connect,
-        #[command(flatten)]
-        output: Output,
-    },
-    /// What each topic costs in a month, by the gateways' [gateway.prices]. Example: esker cluster bill
-    Bill {
-        #[command(flatten)]
-        connect: Connect,
-        #[command(flatten)]
-        output: Output,
-    },
-    /// Conditions that began and ended, nodes that came and went. Example: esker cluster events | tail
-    Events {
-        #[command(flatten)]
-        connect: Connect,
-        #[command(flatten)]
-        output: Output,
-    },
-    /// Whether a person is needed: exit status 1, and what to do. Example: esker cluster check || mail -s esker admin
-    Check(Check),
-    /// Allow the formats of the newest version, after every node runs it. Example: esker cluster finalize
-    Finalize {
-        #[command(flatten)]
-        quorum: Quorum,
-    },
 }
 
 #[derive(Subcommand)]

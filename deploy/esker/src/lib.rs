@@ -10,6 +10,7 @@ pub mod lines;
 pub mod machine;
 pub mod memory;
 pub mod parse;
+pub mod profile;
 pub mod recent;
 pub mod resources;
 pub mod secrets;

@@ -15,7 +15,6 @@ use std::pin::Pin;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
-use clap::Parser;
 
 use args::{Cli, Command};
 use esker_program::{certificate, config, errors, limits, memory, tls};
@@ -27,8 +26,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     rustls::crypto::ring::default_provider().install_default().ok();
-    let cli = Cli::parse();
-    match start(cli) {
+    match args::parse().and_then(start) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("esker: {}", errors::told_once(&error));
@@ -57,7 +55,7 @@ fn work(cli: Cli) -> Result<Work> {
     Ok(match cli.command {
         Command::Standalone(args) => Box::pin(roles::standalone(args)),
         Command::Metadata(args) => match args.admin {
-            Some(command) => Box::pin(commands::quorum::metadata(command)),
+            Some(command) => Box::pin(commands::voters::run(command)),
             None => Box::pin(roles::metadata(roles::configured(args.role, |file: &MetadataFile| &file.node)?)),
         },
         Command::Bookie(args) => match args.admin {
@@ -71,6 +69,7 @@ fn work(cli: Cli) -> Result<Work> {
         Command::Node(command) => Box::pin(commands::nodes::forget(command)),
         Command::Console(args) => Box::pin(commands::console::run(args)),
         Command::Cluster(command) => Box::pin(commands::quorum::cluster(command)),
+        Command::Profile(command) => Box::pin(async { commands::profile::run(command) }),
         Command::Top(args) => Box::pin(commands::top::run(args)),
         Command::Topic(command) => Box::pin(commands::topic::run(command)),
         Command::Produce(args) => Box::pin(commands::produce::run(args)),

@@ -49,6 +49,7 @@ mod rights;
 mod stream;
 mod tls;
 mod transactions;
+mod upkeep;
 mod usage;
 
 pub use admin::Admin;

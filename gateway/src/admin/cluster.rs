@@ -5,7 +5,7 @@ use esker_metadata_client::admin::{self, AdminAsk, AdminReply, Member};
 use esker_metadata_core::conditions::Code;
 use esker_metadata_core::rights::Operation;
 use esker_metadata_core::{BookieState, State};
-use esker_net::{Address, RpcError};
+use esker_net::RpcError;
 use esker_types::error::ErrorInfo;
 use esker_types::load::Plan;
 use esker_types::{BookieId, ErrorCode, GatewayId, Role};
@@ -14,7 +14,7 @@ use esker_wire::native::{
     MetadataNodeStatus,
 };
 
-use super::{Caller, stored};
+use super::{Caller, quorum, stored};
 use crate::auth::Resource;
 use crate::gateway::addresses;
 use crate::owners;
@@ -56,11 +56,8 @@ pub async fn events(caller: Caller<'_>, _: GetEvents) -> Result<ListedEvents, Er
 /// What the controller would move now.
 pub async fn plan(caller: Caller<'_>, _: GetPlan) -> Result<Plan, ErrorInfo> {
     caller.demand(Operation::Describe, Resource::Cluster)?;
-    let members = caller.gateway.store.members().await;
-    let leader_first = members.iter().filter(|m| m.leader).chain(members.iter().filter(|m| !m.leader));
-    let nodes: Vec<Address> = leader_first.filter_map(|member| member.address.parse().ok()).collect();
     let unavailable = |what: String| ErrorInfo::new(ErrorCode::MetadataUnavailable, what);
-    match admin::ask_any(&caller.gateway.peers, &nodes, AdminAsk::Plan(admin::GetPlan {}), PLAN).await {
+    match quorum::ask_leader(caller.gateway, AdminAsk::Plan(admin::GetPlan {}), PLAN).await {
         Ok(AdminReply::Plan(plan)) => Ok(plan),
         Ok(_) => Err(unavailable("the metadata leader gave another answer".to_owned())),
         Err(RpcError::Remote(info)) if info.error_code() == Some(ErrorCode::UnsupportedVersion) => Err(ErrorInfo::new(

@@ -15,6 +15,7 @@ pub mod moves;
 pub mod nodes;
 pub mod partitions;
 pub mod placement;
+pub mod quorum;
 pub mod quotas;
 pub mod rights;
 pub mod segments;

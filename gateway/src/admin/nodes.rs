@@ -1,10 +1,10 @@
 //! Nodes that are to leave, and nodes that have left.
 
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{Command, DrainBookie, DrainGateway, ForgetNode, NodeRef, State};
+use esker_metadata_core::{Command, DrainBookie, DrainGateway, ForgetNode, LoseBookie, NodeRef, State};
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
-use esker_wire::native::{self, Done, DrainNode, Drained};
+use esker_wire::native::{self, Done, DrainNode, Drained, ReplaceBookie};
 
 use super::Caller;
 use crate::auth::Resource;
@@ -40,6 +40,33 @@ pub async fn drain_bookie(caller: Caller<'_>, request: DrainNode) -> Result<Drai
         stuck: duty.needed,
         thin: duty.thin,
     })
+}
+
+/// The operator's word of R11, for one instance: the next empty disk wants it anew.
+pub async fn replace_bookie(caller: Caller<'_>, request: ReplaceBookie) -> Result<Done, ErrorInfo> {
+    caller.demand(Operation::Alter, Resource::Cluster)?;
+    let lost = caller.gateway.view.read(|state| to_lose(state, &request))?;
+    let (revision, _) = caller.gateway.propose_one(lost.into()).await?;
+    tracing::warn!(bookie = request.name, by = %caller.principal.name, "the disk of a bookie was given up");
+    Ok(Done { revision })
+}
+
+fn to_lose(state: &State, ReplaceBookie { name, force }: &ReplaceBookie) -> Result<LoseBookie, ErrorInfo> {
+    let bookie = state.bookie_by_name(name).ok_or_else(|| unknown("bookie", name))?;
+    let refuse = |why: String| Err(ErrorInfo::new(ErrorCode::Precondition, why));
+    if bookie.session.is_some() {
+        return refuse(format!("{name} lives, with its disk: `esker bookie drain {name} --wait`, then stop it"));
+    }
+    if let Some(segment) = state.duty(bookie.id).example.filter(|_| !force) {
+        let record = state.partition(segment.partition);
+        let (topic, index) =
+            record.and_then(|p| Some((state.topic(p.topic)?.name.as_str(), p.index))).unwrap_or_default();
+        return refuse(format!(
+            "{name} may have records that too few others have, of {topic}/{index} for one: start the bookies that are down; \
+             if its disk can't come back in any case, add --force"
+        ));
+    }
+    Ok(LoseBookie { bookie: bookie.id, instance: bookie.instance })
 }
 
 pub async fn forget(caller: Caller<'_>, request: native::ForgetNode) -> Result<Done, ErrorInfo> {

@@ -94,7 +94,7 @@ pub struct QuicConfig {
     /// `host:port` under which clients reach the door, in order of preference. Empty: the address bound.
     #[schemars(extend("rank" = "operator"))]
     pub advertised: Vec<String>,
-    /// Certificate chain, PEM. QUIC is always encrypted.
+    /// Certificate chain, PEM. QUIC is always encrypted. Left out, and without the default file: that of `node.tls`, with its key.
     #[schemars(extend("rank" = "operator"))]
     pub cert: PathBuf,
     /// Private key of the certificate, PEM.

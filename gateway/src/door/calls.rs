@@ -7,7 +7,7 @@ use super::connection::Client;
 use super::frames::{FrameReader, FrameWriter, StreamError};
 use crate::admin::{
     Caller, about, bill, bucket, cluster, force_close, groups, locate, members, metadata, moves, nodes, partitions,
-    quotas, rights, segments, topics, transactions, usage,
+    quorum, quotas, rights, segments, topics, transactions, usage,
 };
 
 /// Answers one after the other, until the client is done.
@@ -64,6 +64,11 @@ async fn answer(caller: Caller<'_>, frame: &Frame) -> Option<Frame> {
         opcode::client::CALL_DRAIN_GATEWAY => call!(nodes::drain_gateway),
         opcode::client::CALL_DRAIN_BOOKIE => call!(nodes::drain_bookie),
         opcode::client::CALL_FORGET_NODE => call!(nodes::forget),
+        opcode::client::CALL_REPLACE_BOOKIE => call!(nodes::replace_bookie),
+        opcode::client::CALL_LIST_VOTERS => call!(quorum::list),
+        opcode::client::CALL_ADD_VOTER => call!(quorum::add),
+        opcode::client::CALL_REMOVE_VOTER => call!(quorum::remove),
+        opcode::client::CALL_FINALIZE => call!(quorum::finalize),
         opcode::client::CALL_FORCE_CLOSE => call!(force_close::force_close),
         opcode::client::CALL_PLAN_FORCE_CLOSE => call!(force_close::plan),
         opcode::client::CALL_SWEEP_BUCKET => call!(bucket::sweep),

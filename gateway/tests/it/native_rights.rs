@@ -70,6 +70,11 @@ fn of_operators() -> Vec<Frame> {
         Frame::new(op::CALL_DRAIN_GATEWAY, 1, &DrainNode { name: node(), cancel: false }),
         Frame::new(op::CALL_DRAIN_BOOKIE, 1, &DrainNode { name: "bookie-1".to_owned(), cancel: false }),
         Frame::new(op::CALL_FORGET_NODE, 1, &ForgetNode { name: node() }),
+        Frame::new(op::CALL_REPLACE_BOOKIE, 1, &ReplaceBookie { name: "bookie-1".to_owned(), force: true }),
+        Frame::new(op::CALL_LIST_VOTERS, 1, &ListVoters {}),
+        Frame::new(op::CALL_ADD_VOTER, 1, &AddVoter::default()),
+        Frame::new(op::CALL_REMOVE_VOTER, 1, &RemoveVoter::default()),
+        Frame::new(op::CALL_FINALIZE, 1, &Finalize::default()),
         Frame::new(op::CALL_SWEEP_BUCKET, 1, &SweepBucket { after: String::new(), dry_run: true }),
         Frame::new(
             op::CALL_ALTER_USER,

@@ -16,6 +16,7 @@ pub mod produce;
 pub mod read;
 pub mod rights;
 pub mod transactions;
+pub mod upkeep;
 pub mod usage;
 
 pub use about::*;
@@ -29,6 +30,7 @@ pub use produce::*;
 pub use read::*;
 pub use rights::*;
 pub use transactions::*;
+pub use upkeep::*;
 pub use usage::*;
 
 /// ALPN protocol name of the QUIC door. A server refuses every other one.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use esker_net::{Address, Pool, RpcError};
 use esker_types::error::ErrorInfo;
 use esker_types::load::Plan;
+pub use esker_types::voter::QuorumMember as Member;
 use esker_types::{ErrorCode, Role, opcode};
 use prost::{Message, Oneof};
 
@@ -93,24 +94,6 @@ pub struct Born {
 
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct ListMembers {}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct Member {
-    #[prost(fixed64, tag = "1")]
-    pub node: u64,
-    #[prost(string, tag = "2")]
-    pub name: String,
-    #[prost(string, tag = "3")]
-    pub address: String,
-    /// False: it only follows, and does not count for a majority.
-    #[prost(bool, tag = "4")]
-    pub voter: bool,
-    #[prost(bool, tag = "5")]
-    pub leader: bool,
-    /// Entries that it is behind the leader, if the leader was asked.
-    #[prost(uint64, optional, tag = "6")]
-    pub behind: Option<u64>,
-}
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Members {

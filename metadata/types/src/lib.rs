@@ -22,6 +22,7 @@ pub mod time;
 pub mod transactions;
 pub mod units;
 pub mod usage;
+pub mod voter;
 
 pub use clock::{AgeClock, Clocks, LeaderClock, SteadyClock};
 pub use condition::{ConditionInfo, Severity};

@@ -55,6 +55,11 @@ pub mod client {
     pub const CALL_ALTER_QUOTA: u16 = 155;
     pub const CALL_LIST_QUOTAS: u16 = 156;
     pub const CALL_EVENTS: u16 = 157;
+    pub const CALL_REPLACE_BOOKIE: u16 = 158;
+    pub const CALL_LIST_VOTERS: u16 = 159;
+    pub const CALL_ADD_VOTER: u16 = 160;
+    pub const CALL_REMOVE_VOTER: u16 = 161;
+    pub const CALL_FINALIZE: u16 = 162;
 }
 
 /// To bookies, 200-299.

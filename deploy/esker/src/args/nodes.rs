@@ -27,6 +27,16 @@ pub enum BookieAdmin {
         #[command(flatten)]
         output: Output,
     },
+    /// Let a bookie whose disk is gone start with an empty one, once; the others copy to it what it had. The old disk is never
+    /// taken again. Example: esker bookie replace bookie-2
+    Replace {
+        name: String,
+        /// Also if it may have records that too few others have
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        connect: Connect,
+    },
     /// Give up records that only bookies have which are gone for good, so that the partition serves again. Says first what
     /// would be lost, and asks. Example: esker bookie force-close logs/0
     ForceClose {

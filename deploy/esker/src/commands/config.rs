@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use esker_client::ErrorCode;
 use esker_types::about::{About, AskAbout, SettingInfo};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
 use serde::Serialize;
 use serde_json::json;
 use toml::Value;
@@ -30,7 +33,8 @@ pub async fn run(command: Config) -> Result<()> {
             };
             // The file may be for another machine, or for another user.
             unreadable.iter().for_each(|warning| eprintln!("warning: {warning}"));
-            eprintln!("{} is good", file.display());
+            let but = if unreadable.is_empty() { "" } else { ", but a node would not start with the files above" };
+            eprintln!("{} is good{but}", file.display());
         }
         Config::Show(args) => match &args.node {
             Some(node) => in_force(node, &args).await?,
@@ -40,7 +44,7 @@ pub async fn run(command: Config) -> Result<()> {
     Ok(())
 }
 
-/// Certificates and keys that can't be read here, each with its setting.
+/// Certificates and keys that can't be read here or are no pair, each with its setting.
 fn unreadable(config: &impl Serialize) -> Result<Vec<String>> {
     let mut found = Vec::new();
     look_for_files("", &Value::try_from(config)?, &mut found);
@@ -49,10 +53,16 @@ fn unreadable(config: &impl Serialize) -> Result<Vec<String>> {
 
 fn look_for_files(key: &str, value: &Value, unreadable: &mut Vec<String>) {
     match value {
-        Value::Table(table) => table.iter().for_each(|(name, value)| {
-            let key = if key.is_empty() { name.clone() } else { format!("{key}.{name}") };
-            look_for_files(&key, value, unreadable);
-        }),
+        Value::Table(table) => {
+            let file = |name: &str| std::fs::read(table.get(name)?.as_str()?).ok();
+            if let Some(Err(why)) = file("cert").zip(file("key")).map(|(cert, key)| pair(&cert, &key)) {
+                unreadable.push(format!("{key}: {why}"));
+            }
+            for (name, value) in table {
+                let key = if key.is_empty() { name.clone() } else { format!("{key}.{name}") };
+                look_for_files(&key, value, unreadable);
+            }
+        }
         Value::Array(values) => values.iter().for_each(|value| look_for_files(key, value, unreadable)),
         Value::String(path) if !path.is_empty() && FILES.contains(&key.rsplit('.').next().unwrap_or(key)) => {
             if let Err(error) = File::open(path) {
@@ -60,6 +70,16 @@ fn look_for_files(key: &str, value: &Value, unreadable: &mut Vec<String>) {
             }
         }
         _ => {}
+    }
+}
+
+fn pair(cert: &[u8], key: &[u8]) -> Result<(), String> {
+    let cert = CertificateDer::from_pem_slice(cert).map_err(|_| "`cert` holds no certificate in PEM")?;
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| "`key` holds no private key in PEM")?;
+    match CertifiedKey::from_der(vec![cert], key, &rustls::crypto::ring::default_provider()) {
+        Ok(_) => Ok(()),
+        Err(rustls::Error::InconsistentKeys(_)) => Err("`key` is not the key of `cert`".to_owned()),
+        Err(error) => Err(format!("`cert` and `key` can't be used: {error}")),
     }
 }
 

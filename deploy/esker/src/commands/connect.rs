@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use esker_client::{Client, ClientConfig, Identity, Login, Tokens, Trust};
@@ -15,7 +16,13 @@ type Connecting<'a> = Pin<Box<dyn Future<Output = Result<Client, esker_client::E
 const DEFAULT_CAS: [&str; 2] = ["esker-data/tls/ca.pem", "tls/ca.pem"];
 
 pub async fn connect(options: &Connect) -> Result<Client> {
-    let (config, identity) = target(options)?;
+    connect_with(options, None).await
+}
+
+/// `call_timeout`: for calls that take longer than usual.
+pub async fn connect_with(options: &Connect, call_timeout: Option<Duration>) -> Result<Client> {
+    let (mut config, identity) = target(options)?;
+    config.call_timeout = call_timeout.unwrap_or(config.call_timeout);
     let connecting = || match &identity {
         Some(identity) => Box::pin(Client::connect_by(config.clone(), identity.clone())) as Connecting<'_>,
         None => Box::pin(Client::connect(config.clone())),

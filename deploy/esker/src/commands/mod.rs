@@ -19,6 +19,7 @@ pub mod object;
 pub mod partition;
 mod plan;
 pub mod produce;
+pub mod profile;
 pub mod quorum;
 pub mod quota;
 pub mod recover;
@@ -28,6 +29,7 @@ pub mod tls;
 pub mod top;
 pub mod topic;
 pub mod user;
+pub mod voters;
 
 use esker_program::{lines, parse, record};
 

@@ -4,7 +4,7 @@ use anyhow::{Result, anyhow};
 use esker_client::native::{BookieStatus, GatewayStatus};
 use serde_json::{Value, json};
 
-use super::{connect, drain, force_close, table};
+use super::{connect, drain, force_close, table, top};
 use crate::args::{BookieAdmin, GatewayAdmin, NodeAdmin};
 
 pub async fn bookie(command: BookieAdmin) -> Result<()> {
@@ -48,6 +48,13 @@ pub async fn bookie(command: BookieAdmin) -> Result<()> {
                      ends when it can be stopped"
                 ),
             }
+        }
+        BookieAdmin::Replace { name, force, connect } => {
+            let replaced = connect::connect(&connect).await?.admin().replace_bookie(&name, force).await;
+            top::of_newer(replaced, "can't give up a disk (bookie.new-instance = true does, at the bookie)")?;
+            eprintln!(
+                "the disk of {name} is given up: start it with an empty one, and it gets its copies from the others"
+            );
         }
         BookieAdmin::ForceClose { partition, yes, connect, output } => {
             force_close::run(&partition, yes, &connect, &output).await?;

@@ -1,32 +1,25 @@
-//! `esker cluster` and `esker metadata`: the birth of a cluster, its state, and the members of its quorum.
+//! `esker cluster`: the birth of a cluster, its state, and the way to its metadata nodes.
 
 use std::net::IpAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use esker_client::native::ClusterStatus;
-use esker_metadata_client::MetadataStore;
-use esker_metadata_client::admin::{
-    self, AddMember, AdminAsk, AdminReply, InitCluster, ListMembers, Members, RemoveMember,
-};
-use esker_metadata_core::{Command, FinalizeVersion};
+use esker_metadata_client::admin::{self, AdminAsk, AdminReply, InitCluster, ListMembers};
 use esker_net::{Address, ConnectError, Network, Pool, Probe, RpcError};
 use esker_types::{ClusterId, Role};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::{bill, check, connect, events, parse, plan, table, tls};
-use crate::args::{Cluster, MetadataAdmin, Quorum};
+use super::{bill, check, connect, events, parse, plan, table, tls, voters};
+use crate::args::{Cluster, Quorum};
 use crate::roles::{self, NodeConfig, TlsPaths};
 
 /// Nodes that were started a moment ago may still be opening their ports.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// A new member is answered only when it has caught up.
-const CALL_TIMEOUT: Duration = Duration::from_secs(330);
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(330);
 const PAUSE: Duration = Duration::from_millis(100);
-/// Where `esker tls init` leaves the cluster's authority, seen from the folder it was called in.
-const AUTHORITY: &str = "tls";
 
 pub async fn cluster(command: Cluster) -> Result<()> {
     match command {
@@ -65,52 +58,7 @@ pub async fn cluster(command: Cluster) -> Result<()> {
         Cluster::Bill { connect, output } => bill::run(&connect, output.json).await?,
         Cluster::Events { connect, output } => events::run(&connect, output.json).await?,
         Cluster::Check(args) => check::run(args).await?,
-        Cluster::Finalize { quorum } => {
-            let links = links(&quorum, &quorum.metadata, false).await?;
-            let store = roles::metadata_store(links.network(), &quorum.metadata)?;
-            let version = esker_metadata_core::VERSION_MAX;
-            let proposed = store.propose(vec![Command::from(FinalizeVersion { version })]).await?;
-            proposed.single().map_err(|reject| anyhow!("{}", reject.reason))?;
-            eprintln!("the cluster writes version {version} from now on");
-        }
-    }
-    Ok(())
-}
-
-pub async fn metadata(command: MetadataAdmin) -> Result<()> {
-    match command {
-        MetadataAdmin::Add { node, quorum } => {
-            let (name, address) = parse::node(&node)?;
-            asked(&quorum, &quorum.metadata, AdminAsk::Add(AddMember { address }), false).await?;
-            eprintln!("{name} is a member of the metadata quorum");
-        }
-        MetadataAdmin::Remove { name, quorum } => {
-            asked(&quorum, &quorum.metadata, AdminAsk::Remove(RemoveMember { member: name.clone() }), false).await?;
-            eprintln!("{name} is no member of the metadata quorum any more; stop its process");
-        }
-        MetadataAdmin::List { quorum, output } => {
-            let mut rows = Vec::new();
-            for m in members(&quorum).await?.members {
-                let role = if m.leader {
-                    "leader"
-                } else if m.voter {
-                    "voter"
-                } else {
-                    "learner"
-                };
-                if output.json {
-                    println!(
-                        "{}",
-                        json!({ "node": m.node.to_string(), "name": m.name, "address": m.address, "role": role,
-                        "behind": m.behind })
-                    );
-                }
-                rows.push(vec![m.name, m.address, role.to_owned(), m.behind.map_or("-".to_owned(), |n| n.to_string())]);
-            }
-            if !output.json {
-                table::print(&["NAME", "ADDRESS", "ROLE", "BEHIND"], &rows);
-            }
-        }
+        Cluster::Finalize { reach } => voters::finalize(&reach).await?,
     }
     Ok(())
 }
@@ -128,18 +76,14 @@ async fn cluster_of(quorum: &Quorum, nodes: &[String]) -> Option<ClusterId> {
     None
 }
 
-async fn members(quorum: &Quorum) -> Result<Members> {
-    match asked(quorum, &quorum.metadata, AdminAsk::Members(ListMembers {}), false).await? {
-        AdminReply::Members(members) => Ok(members),
-        _ => bail!("the node answered something else than was asked"),
-    }
-}
-
-/// Links to the metadata nodes at `servers`. Certificates that are not named are those of the authority in `./tls`, if
+/// Links to the metadata nodes at `servers`. Certificates that are not named are those of the authority in `--tls-dir`, if
 /// there is one and the nodes want any. With `patient` also nodes that are still starting are asked.
 pub async fn links(quorum: &Quorum, servers: &[String], patient: bool) -> Result<Pool> {
+    if servers.is_empty() {
+        bail!("the profile names no metadata nodes");
+    }
     let network = |tls| roles::links(Role::Admin, "admin", &NodeConfig { tls, ..NodeConfig::default() });
-    let authority = Path::new(AUTHORITY);
+    let authority = &quorum.tls_dir;
     let tls = match (&quorum.tls_ca, &quorum.tls_cert, &quorum.tls_key) {
         (Some(ca), Some(cert), Some(key)) => Some(TlsPaths { ca: ca.clone(), cert: cert.clone(), key: key.clone() }),
         (None, None, None) if tls::admin_is_there(authority) => {
@@ -175,7 +119,7 @@ async fn takes_anyone(plain: &Network, servers: &[String], patient: bool) -> Res
 }
 
 /// The first node of `servers` that answers; with `patient` also one that is still starting.
-async fn asked(quorum: &Quorum, servers: &[String], ask_what: AdminAsk, patient: bool) -> Result<AdminReply> {
+pub async fn asked(quorum: &Quorum, servers: &[String], ask_what: AdminAsk, patient: bool) -> Result<AdminReply> {
     ask(links(quorum, servers, patient).await?.network(), servers, ask_what, patient).await
 }
 

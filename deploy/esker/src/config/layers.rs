@@ -49,12 +49,13 @@ pub fn load<C: RoleConfig>(layers: &Layers) -> Result<C> {
     if let Some(warning) = idle(&table, &C::IDLE.concat(), |key| place::of(key, layers, &text)) {
         eprintln!("{warning}");
     }
-    let config: C = serde_path_to_error::deserialize(Value::Table(table)).map_err(|error| {
+    let mut config: C = serde_path_to_error::deserialize(Value::Table(table)).map_err(|error| {
         let (key, why) = (error.path().to_string(), error.inner().to_string());
         // An element of a list stands where the list does.
         let place = place::of(key.split('[').next().unwrap_or_default(), layers, &text);
         anyhow!("{place}: key `{key}`: {}", why.trim().replace('\n', " "))
     })?;
+    config.complete();
     config.validate().map_err(|why| anyhow!("{}: {why}", place::of(&key_of(&why), layers, &text)))?;
     Ok(config)
 }

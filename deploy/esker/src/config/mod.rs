@@ -19,6 +19,9 @@ pub trait RoleConfig: Default + serde::Serialize + serde::de::DeserializeOwned +
     /// Keys that files may have and that nothing reads here. They are not shown, and whoever sets one is told.
     const IDLE: &'static [&'static [Idle]] = &[];
 
+    /// Fills in defaults that follow from other keys.
+    fn complete(&mut self) {}
+
     /// Checks what a type can't say; the message names the key.
     fn validate(&self) -> Result<(), String>;
 }

@@ -101,6 +101,14 @@ impl RoleConfig for BookieFile {
 impl RoleConfig for GatewayFile {
     const IDLE: &'static [&'static [Idle]] = &[OF_GATEWAY];
 
+    fn complete(&mut self) {
+        let (quic, usual) = (&mut self.gateway.quic, esker_gateway::QuicConfig::default());
+        let has_none = quic.cert == usual.cert && quic.key == usual.key && !usual.cert.exists();
+        if let Some(tls) = self.node.tls.as_ref().filter(|_| has_none) {
+            (quic.cert, quic.key) = (tls.cert.clone(), tls.key.clone());
+        }
+    }
+
     fn validate(&self) -> Result<(), String> {
         within("node", self.node.validate())?;
         within("gateway", self.gateway.validate())

@@ -92,6 +92,27 @@ fn files_that_a_node_could_not_open_are_told() {
 }
 
 #[test]
+fn the_native_door_takes_the_certificate_of_its_node_and_keys_are_paired() {
+    let folder = tempfile::tempdir().expect("temporary folder");
+    let esker = |args: &[&str]| {
+        let done = Command::new(ESKER).args(args).current_dir(folder.path()).output().expect("starts");
+        String::from_utf8_lossy(&done.stderr).into_owned()
+    };
+    esker(&["tls", "init"]);
+    esker(&["tls", "issue", "--role", "gateway", "--name", "g", "--san", "localhost"]);
+    let checked = |key: &str| {
+        let text = format!("[node]\ntls = {{ ca = 'tls/ca.pem', cert = 'tls/g.pem', key = 'tls/{key}' }}\n[gateway]\n");
+        std::fs::write(folder.path().join("g.toml"), text).expect("written");
+        esker(&["config", "check", "g.toml"])
+    };
+    assert_eq!(checked("g.key"), "g.toml is good\n");
+    for (key, why) in [("ca.key", "`key` is not the key of `cert`"), ("g.pem", "`key` holds no private key")] {
+        let said = checked(key);
+        assert!(["node.tls", "gateway.quic"].iter().all(|table| said.contains(&format!("{table}: {why}"))), "{said}");
+    }
+}
+
+#[test]
 fn keys_without_effect_are_accepted_and_told_at_once() {
     let folder = tempfile::tempdir().expect("temporary folder");
     let file = folder.path().join("gateway.toml");

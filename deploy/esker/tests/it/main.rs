@@ -16,3 +16,4 @@ mod standalone;
 mod stored;
 mod support;
 mod top;
+mod upkeep;

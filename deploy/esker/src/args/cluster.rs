@@ -1,0 +1,155 @@
+//! Commands about a cluster as a whole, and about its metadata quorum.
+
+use std::path::PathBuf;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+
+use super::{Check, Connect, Output};
+
+#[derive(Subcommand)]
+pub enum MetadataAdmin {
+    /// Add a running metadata node to the quorum. Example: esker metadata add metadata-4=10.0.0.4:4441
+    Add {
+        #[arg(value_name = "NAME=ADDRESS")]
+        node: String,
+        #[command(flatten)]
+        reach: Reach,
+    },
+    /// Remove a node from the quorum. Example: esker metadata remove metadata-2
+    Remove {
+        name: String,
+        #[command(flatten)]
+        reach: Reach,
+    },
+    /// Members of the quorum. Example: esker metadata list
+    List {
+        #[command(flatten)]
+        reach: Reach,
+        #[command(flatten)]
+        output: Output,
+    },
+}
+
+/// How to reach the metadata quorum itself: its ports are for nodes, so it is asked with a node's certificate.
+#[derive(Args, Clone)]
+pub struct Quorum {
+    /// Internal addresses of metadata nodes
+    #[arg(long, env = "ESKER_METADATA", default_value = "127.0.0.1:4441", value_delimiter = ',')]
+    pub metadata: Vec<String>,
+    /// Certificate authority of the nodes
+    #[arg(long)]
+    pub tls_ca: Option<PathBuf>,
+    /// A certificate with the role `admin`
+    #[arg(long)]
+    pub tls_cert: Option<PathBuf>,
+    /// Its key
+    #[arg(long)]
+    pub tls_key: Option<PathBuf>,
+    /// Folder of `esker tls init`, whose certificates count where none are named
+    #[arg(long, value_name = "DIR", default_value = "tls")]
+    pub tls_dir: PathBuf,
+}
+
+// For what both gateways and metadata nodes can be asked.
+#[derive(Args)]
+pub struct Reach {
+    // First: the others take their values out of what it looks at.
+    #[command(flatten)]
+    pub way: Way,
+    #[command(flatten)]
+    pub connect: Connect,
+    #[command(flatten)]
+    pub quorum: Quorum,
+}
+
+/// Follows from what was named, and how. The default of the other kind of node may be another cluster's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Way {
+    Gateways,
+    GatewaysElseMetadata,
+    Metadata,
+}
+
+impl FromArgMatches for Way {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let named = |option| matches.value_source(option).filter(|source| *source != ValueSource::DefaultValue);
+        let (server, metadata) = (named("server"), named("metadata").max(named("tls_cert")));
+        Ok(match server {
+            _ if metadata.is_some() && metadata >= server => Self::Metadata,
+            Some(ValueSource::CommandLine) => Self::Gateways,
+            _ => Self::GatewaysElseMetadata,
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|way| *self = way)
+    }
+}
+
+impl Args for Way {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        command
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        command
+    }
+}
+
+#[derive(Subcommand)]
+pub enum Cluster {
+    /// Give birth to a cluster, once. Example: esker cluster init --voters metadata-1=127.0.0.1:4441
+    Init {
+        #[arg(long, value_name = "NAME=ADDRESS", value_delimiter = ',', required = true)]
+        voters: Vec<String>,
+        /// Succeed if one of the voters belongs to a cluster already
+        #[arg(long)]
+        if_needed: bool,
+        /// Create topics when Kafka clients first name them (auto.create.topics.enable)
+        #[arg(long)]
+        auto_create_topics: bool,
+        /// Partitions of a topic that is made without saying how many
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        default_partitions: u32,
+        #[command(flatten)]
+        quorum: Quorum,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Roles, health, owners. Example: esker cluster status
+    Status {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Which partitions will move to another gateway, and why; how busy gateways are. Example: esker cluster plan
+    Plan {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// What each topic costs in a month, by the gateways' [gateway.prices]. Example: esker cluster bill
+    Bill {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Conditions that began and ended, nodes that came and went. Example: esker cluster events | tail
+    Events {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Whether a person is needed: exit status 1, and what to do. Example: esker cluster check || mail -s esker admin
+    Check(Check),
+    /// Allow the formats of the newest version, after every node runs it. Example: esker cluster finalize
+    Finalize {
+        #[command(flatten)]
+        reach: Reach,
+    },
+}
