@@ -7,7 +7,8 @@ use std::process::Command;
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let (version, commit) = (env!("CARGO_PKG_VERSION"), if is_for_others() { commit() } else { None });
-    let title = commit.as_ref().map(|(commit, date)| format!("{version} ({commit} {date})"));
+    let target = std::env::var("TARGET").unwrap_or_default();
+    let title = commit.as_ref().map(|(commit, date)| format!("{version} ({commit} {date}, {target})"));
     println!("cargo::rustc-env=ESKER_TITLE={}", title.as_deref().unwrap_or(version));
     println!("cargo::rustc-env=ESKER_COMMIT={}", commit.unwrap_or_default().0);
 }

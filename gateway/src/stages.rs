@@ -1,10 +1,16 @@
 //! Where the time of a batch goes, between its arrival and its answer.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
+
+/// A batch that spends longer in one stage is logged, but no more than one in so long.
+const SLOW: Duration = Duration::from_secs(1);
+const FOLD: Duration = Duration::from_secs(10);
 
 /// Clones count into the same series.
 #[derive(Clone, Debug)]
@@ -13,6 +19,7 @@ pub struct Stages {
     admission: Histogram,
     queue: Histogram,
     copies: Histogram,
+    logged: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Default for Stages {
@@ -23,7 +30,7 @@ impl Default for Stages {
         // Looked up once, not for each batch.
         let stage = |name| family.get_or_create(&[("stage", name)]).clone();
         let (admission, queue, copies) = (stage("admission"), stage("queue"), stage("copies"));
-        Self { family, admission, queue, copies }
+        Self { family, admission, queue, copies, logged: Arc::default() }
     }
 }
 
@@ -40,10 +47,24 @@ impl Stages {
 
     pub fn queued(&self, took: Duration) {
         self.queue.observe(took.as_secs_f64());
+        self.log_if_slow(took, "for its partition: this gateway may lack processor time");
     }
 
     pub fn copied(&self, took: Duration) {
         self.copies.observe(took.as_secs_f64());
+        self.log_if_slow(took, "for its copies: look at the bookies and their disks");
+    }
+
+    /// Not for admission, where waiting is how quotas and bounds work.
+    fn log_if_slow(&self, took: Duration, waited: &str) {
+        if took < SLOW {
+            return;
+        }
+        let mut logged = self.logged.lock();
+        if logged.is_none_or(|at| at.elapsed() >= FOLD) {
+            *logged = Some(Instant::now());
+            tracing::warn!(waited_ms = took.as_millis(), "a batch waited long {waited}");
+        }
     }
 }
 

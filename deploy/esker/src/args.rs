@@ -108,6 +108,15 @@ pub enum Command {
     /// Facts to hand on to somebody who helps
     #[command(subcommand)]
     Debug(Debug),
+    /// Whether one process lives: exit status 0 or 1, for containers. Example: esker health --http 127.0.0.1:8083 --ready
+    Health {
+        /// Its address for health and metrics
+        #[arg(long, env = "ESKER_NODE__HTTP", default_value = "127.0.0.1:8080")]
+        http: String,
+        /// Whether it can do its work, too
+        #[arg(long)]
+        ready: bool,
+    },
     /// What a shell needs to complete these commands. Example: source <(esker completion bash)
     Completion { shell: clap_complete::Shell },
     /// Write the manual's pages, one for each command. Example: esker man /usr/local/share/man/man1

@@ -13,6 +13,7 @@ mod drain;
 mod events;
 mod force_close;
 pub mod group;
+pub mod health;
 pub mod help;
 pub mod nodes;
 pub mod object;

@@ -118,6 +118,17 @@ async fn standalone_shows_what_is_in_it_and_text_stays_text() {
         assert!(produce.wait().expect("ends").success());
         broker.ok(&["consume", "notes", "--group", EVIL, "--from", "earliest", "--to-end"]);
 
+        // No setting of a topic takes such text.
+        let described: serde_json::Value =
+            serde_json::from_slice(&broker.ok(&["topic", "describe", "notes", "--json"])).expect("JSON");
+        let keys = described["settings"].as_object().expect("settings").keys().map(String::as_str);
+        for key in keys.chain([EVIL, "message.format.version", "leader.replication.throttled.replicas"]) {
+            assert!(
+                !broker.run(&["topic", "alter", "notes", "--config", &format!("{key}={EVIL}")]).status.success(),
+                "{key}"
+            );
+        }
+
         let messages = browser.get("/topics/notes/messages?partition=1");
         assert!(messages.body.contains("&lt;img src=x onerror") && messages.body.contains("\\u{202e}"));
         let group = "%3Cimg%20src%3Dx%20onerror%3Dalert%281%29%3E";

@@ -133,3 +133,12 @@ async fn a_cluster_goes_by_its_name_whatever_variables_say() {
     text(esker(&["profile", "remove", "prod"]));
     refused(esker(&["topic", "list", "--cluster", "prod"]), 1, &["esker profile set"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_program_itself_tells_whether_a_process_lives() {
+    let mut broker = Standalone::start(&[]).await;
+    let health = ["health", "--http", &broker.address("http"), "--ready"];
+    assert_eq!((broker.ok(&health[..3]), broker.ok(&health)), (b"ok\n".to_vec(), b"ready\n".to_vec()));
+    broker.kill().await;
+    refused(broker.run(&health), 1, &["nothing answers"]);
+}
