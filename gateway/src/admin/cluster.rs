@@ -8,7 +8,7 @@ use esker_metadata_core::{BookieState, State};
 use esker_net::RpcError;
 use esker_types::error::ErrorInfo;
 use esker_types::load::Plan;
-use esker_types::{BookieId, ErrorCode, GatewayId, Role};
+use esker_types::{ErrorCode, GatewayId, InstanceId, Role};
 use esker_wire::native::{
     BookieStatus, Check, Checked, ClusterStatus, GatewayStatus, GetClusterStatus, GetEvents, GetPlan, ListedEvents,
     MetadataNodeStatus,
@@ -82,13 +82,13 @@ fn metadata_node(member: &Member, told: &Told) -> MetadataNodeStatus {
 
 fn describe(state: &State) -> ClusterStatus {
     let summary = state.summary();
-    let mut held: BTreeMap<BookieId, u64> = BTreeMap::new();
+    let mut held: BTreeMap<InstanceId, u64> = BTreeMap::new();
     for segment in state.segments() {
-        segment.holders.iter().for_each(|member| *held.entry(member.bookie).or_default() += 1);
+        segment.holders.iter().for_each(|member| *held.entry(member.instance).or_default() += 1);
     }
     let mut owned: BTreeMap<GatewayId, u64> = BTreeMap::new();
     for record in state.partitions() {
-        record.open.iter().flat_map(|open| &open.members).for_each(|m| *held.entry(m.bookie).or_default() += 1);
+        record.open.iter().flat_map(|open| &open.members).for_each(|m| *held.entry(m.instance).or_default() += 1);
         if let Some(owner) = record.owner.as_ref().filter(|_| state.has_live_owner(record)) {
             *owned.entry(owner.gateway).or_default() += 1;
         }
@@ -109,7 +109,7 @@ fn describe(state: &State) -> ClusterStatus {
             address: bookie.address.clone(),
             zone: bookie.zone.clone(),
             state: shown.to_owned(),
-            segments: held.get(&bookie.id).copied().unwrap_or(0),
+            segments: held.get(&bookie.instance).copied().unwrap_or(0),
             disk_total: bookie.disk_total,
             disk_used: bookie.disk_used,
             version: bookie.version,

@@ -95,7 +95,7 @@ impl State {
     /// What a bookie still has to do before it can be taken away.
     pub fn duty(&self, bookie: BookieId) -> Duty {
         let mut duty = Duty::default();
-        let takers: Vec<BookieId> = self.takers().map(|taker| taker.id).filter(|taker| *taker != bookie).collect();
+        let takers: Vec<Member> = self.takers().filter(|taker| taker.id != bookie).map(BookieRecord::member).collect();
         for partition in self.partitions() {
             let wanted = self.copies_wanted(partition);
             let others = |members: &[Member]| {
@@ -108,7 +108,7 @@ impl State {
                 if others >= wanted {
                     continue;
                 }
-                let has_room = takers.iter().any(|taker| segment.holders.iter().all(|holder| holder.bookie != *taker));
+                let has_room = takers.iter().any(|taker| !segment.holders.contains(taker));
                 if has_room {
                     duty.moving += 1;
                     duty.moving_bytes += segment.bytes;
@@ -155,7 +155,7 @@ impl State {
         let mut free: Vec<&BookieRecord> = takers
             .iter()
             .copied()
-            .filter(|b| !segment.holders.iter().any(|holder| holder.bookie == b.id))
+            .filter(|b| !segment.holders.contains(&b.member()))
             .filter(|b| b.instance == instance || !making(&b.member()))
             .collect();
         let zones: BTreeSet<&str> =
@@ -171,9 +171,11 @@ impl State {
             )
         });
         let place = free.iter().take(missing).position(|bookie| bookie.instance == instance)?;
+        // A bookie has one place in a segment: its new disk takes that of its old one.
+        let former = segment.members.iter().chain(&segment.holders).find(|named| named.bookie == free[place].id);
         let replaces = match copies.behind.iter().any(|member| member.instance == instance) {
             true => None,
-            false => copies.leaving.get(place).copied(),
+            false => former.or(copies.leaving.get(place)).copied(),
         };
         if replaces.is_none() && self.cluster()?.version < NODES_VERSION {
             return None;

@@ -106,6 +106,42 @@ fn a_member_that_missed_the_end_comes_first() {
 }
 
 #[test]
+fn new_disks_get_what_the_old_ones_had_although_no_other_bookie_could_take_it() {
+    for (replaced, third_holds) in [(&[2][..], true), (&[3], false), (&[1, 2], true), (&[2, 3], true), (&[1, 3], false)]
+    {
+        let mut w = World::new(3, 1, 1);
+        w.assign(1);
+        w.open();
+        let mut roll = w.roll_of(10, None);
+        roll.close.holders.extend(third_holds.then(|| member(3)));
+        w.ok(roll);
+        for &n in replaced {
+            silence(&mut w, n);
+            w.ok(RegisterBookie {
+                instance: instance(50 + n),
+                boot: boot(n),
+                replaces: Some(instance(n)),
+                ..bookie(n)
+            });
+        }
+        let kept = (1..=3).find(|n| !replaced.contains(n)).unwrap();
+        assert_eq!(w.state.duty(BookieId(kept)).moving, 1, "{replaced:?}: there is room for a copy");
+        for &n in replaced {
+            assert_eq!(w.state.wanting_copies(), 1);
+            let new = Member { bookie: BookieId(n), instance: instance(50 + n) };
+            let query = CopiesQuery { instance: new.instance, from: SegmentId::default() };
+            let Answer::CopiesFor(answer) = w.state.answer(&Query::CopiesFor(query)) else { panic!("another answer") };
+            let [job] = &answer.jobs[..] else { panic!("{n} of {replaced:?}: {answer:?}") };
+            assert_eq!(job.replaces, Some(member(n)));
+            let (segment, ver) = (job.segment.segment, job.segment.ver);
+            w.ok(PutIntent { segment, ver, epoch: Epoch(0), member: new, ttl_ms: 1_000 });
+            w.ok(ReplaceMember { segment, ver, old: member(n), new });
+        }
+        assert_eq!(w.state.wanting_copies(), 0);
+    }
+}
+
+#[test]
 fn what_a_bookie_still_has_to_do() {
     let mut w = World::new(3, 1, 1);
     w.assign(1);
