@@ -119,7 +119,9 @@ impl Watcher {
 
     /// Every voter does, so that events outlive one of them. What a node hears when it catches up did not happen now.
     fn note_nodes(&self, memory: &mut Memory, leads: bool, in_touch: bool) {
-        let roster = in_touch.then(|| self.applied.read(Roster::of));
+        // At its start a node gives the leader a lease on trust.
+        let is_current = leads || (in_touch && memory.origin.elapsed() > self.lease);
+        let roster = is_current.then(|| self.applied.read(Roster::of));
         if let (Some(now), Some(before)) = (&roster, &memory.roster) {
             now.since(before).into_iter().for_each(|what| self.board.note(what));
         }

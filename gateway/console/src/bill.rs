@@ -28,7 +28,7 @@ pub fn headline(bill: &Bill) -> String {
         format!("at today's sizes and the pace of the last {}", Spoken(Duration::from_secs(bill.measured_seconds)));
     match total(bill, &bill.sum()) {
         Some(total) => format!("{total} a month, {basis}"),
-        None => format!("A month's amounts, {basis}. For money give gateways [gateway.prices]"),
+        None => format!("A month's amounts, {basis}. To see money, set [gateway.prices] at the gateways"),
     }
 }
 

@@ -16,19 +16,23 @@ pub struct Figure {
     pub to: String,
 }
 
-/// Those that are known in time.
-pub async fn figures(link: &Arc<Link>) -> Vec<Figure> {
+/// Those that are known in time, and the bytes that come in a second.
+pub async fn figures(link: &Arc<Link>) -> (Vec<Figure>, Option<u64>) {
     let (usage, groups, bill) = tokio::join!(
         link.glance(async |link| link.usage().await),
         link.glance(async |link| link.groups().await),
         link.glance(async |link| link.bill().await),
     );
     let figures = [usage.as_deref().map(traffic), groups.and_then(|groups| lag(&groups)), bill.as_deref().map(month)];
-    figures.into_iter().flatten().collect()
+    (figures.into_iter().flatten().collect(), usage.map(|usage| sum(&usage).bytes_in))
+}
+
+fn sum(usage: &Usage) -> Flow {
+    usage.rows.iter().fold(Flow::default(), |sum, row| sum + row.flow)
 }
 
 fn traffic(usage: &Usage) -> Figure {
-    let sum = usage.rows.iter().fold(Flow::default(), |sum, row| sum + row.flow);
+    let sum = sum(usage);
     let busiest = usage.rows.iter().filter(|row| !row.flow.is_none()).max_by_key(|row| row.flow.bytes());
     let (more, to) = match busiest.map(|row| &row.name.name) {
         Some(topic) => (format!("most of it for {topic}"), format!("/topics/{}", text::link(topic))),

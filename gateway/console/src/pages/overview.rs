@@ -43,21 +43,27 @@ struct Flow {
 }
 
 pub async fn show(caller: Caller) -> Result<Response, Trouble> {
-    let picture = match caller.link.status().await {
-        Ok(status) => Some(Picture::of(&status, &caller.link.topics().await?, caller.link.growth())),
+    let (status, (figures, come)) = tokio::join!(caller.link.status(), figures(&caller.link));
+    let picture = match status {
+        Ok(status) => Some(Picture::of(&status, &caller.link.topics().await?, come, caller.link.growth())),
         Err(error) if error.code() == Some(esker_client::ErrorCode::NotAuthorized) => None,
         Err(error) => return Err(error.into()),
     };
-    render(&Overview { top: Top::of(&caller, "overview").await, picture, figures: figures(&caller.link).await })
+    render(&Overview { top: Top::of(&caller, "overview").await, picture, figures })
 }
 
 impl Picture {
-    fn of(status: &ClusterStatus, topics: &[Topic], (to_bookies, to_bucket): (Option<u64>, Option<u64>)) -> Self {
+    fn of(
+        status: &ClusterStatus,
+        topics: &[Topic],
+        come: Option<u64>,
+        (to_bookies, to_bucket): (Option<u64>, Option<u64>),
+    ) -> Self {
         let grows = |pace: u64| format!("grows by {}/s", text::bytes(pace));
         let flow = |pace: Option<u64>, word: String| Flow { width: cluster::width(pace), word };
         // Where bookies let go of as much as they take, the bucket shows that something comes.
-        let come = to_bookies.max(to_bucket);
-        let (quiet, full) = ("at rest".to_owned(), "takes as much as it lets go".to_owned());
+        let come = come.filter(|pace| *pace > 0).or(to_bookies.max(to_bucket));
+        let (quiet, full) = ("at rest".to_owned(), "copies go".to_owned());
         let topics = topics.iter().filter(|topic| !topic.internal);
         Self {
             gateways: cluster::gateways(status),
