@@ -180,6 +180,9 @@ impl Config {
         if self.data_dir.as_os_str().is_empty() {
             return Err("data-dir is empty: name the directory of this bookie's journal".to_owned());
         }
+        if !self.advertised.is_empty() {
+            esker_net::check_advertised("advertised", &self.advertised)?;
+        }
         self.journal.validate()?;
         self.disk.validate(&self.journal)?;
         if self.read.concurrency == 0 || self.read.concurrency > 1024 {

@@ -74,6 +74,7 @@ mod throttle;
 mod tokens;
 mod transactions;
 mod unpacking;
+mod unsupported;
 mod usage;
 
 pub use config::{

@@ -8,6 +8,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 use crate::stages::Stages;
+use crate::unsupported::Unsupported;
 
 /// A batch that takes longer is late.
 const LATE: Duration = Duration::from_secs(1);
@@ -32,6 +33,7 @@ pub struct Metrics {
     pub rights_observed: Counter,
     pub audit_forgotten: Counter,
     pub kafka_bad_requests: Counter,
+    pub kafka_unsupported: Unsupported,
     pub kafka_inflight_bytes: Gauge,
     pub kafka_decoded_bytes: Gauge,
     pub kafka_fetch_bytes: Gauge,
@@ -136,6 +138,7 @@ impl Metrics {
             object_read_failures "object_read_failures" "Blocks of objects that could not be read";
         }
         metrics.stages.register(registry);
+        metrics.kafka_unsupported.register(registry);
         metrics
     }
 
@@ -173,6 +176,7 @@ impl Metrics {
             audit_forgotten: Counter::default(),
             kafka_requests: Counter::default(),
             kafka_bad_requests: Counter::default(),
+            kafka_unsupported: Unsupported::default(),
             kafka_inflight_bytes: Gauge::default(),
             kafka_decoded_bytes: Gauge::default(),
             kafka_fetch_bytes: Gauge::default(),

@@ -127,6 +127,7 @@ impl Config {
         }
         self.listen.parse::<Address>().map_err(|error| format!("listen: {error}"))?;
         if !self.advertised.is_empty() {
+            esker_net::check_advertised("advertised", &self.advertised)?;
             self.advertised.parse::<Address>().map_err(|error| format!("advertised: {error}"))?;
         }
         if self.data_dir.as_os_str().is_empty() {

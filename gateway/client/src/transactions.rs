@@ -24,7 +24,7 @@ const NO_MEMBER: i32 = -1;
 pub struct TransactionConfig {
     /// Idempotent and with acknowledgements, as it is by default.
     pub producer: ProducerConfig,
-    /// The cluster takes back what is open for longer, 1 ms..=15 minutes.
+    /// The cluster aborts a transaction that is open for longer. From 1 ms to the gateways' `transactions.timeout-max` (default 15 minutes).
     pub timeout: Duration,
 }
 

@@ -16,6 +16,7 @@ mod consumer;
 mod coordinator;
 mod expiry;
 mod group;
+mod kafka_layout;
 mod machine;
 mod migration;
 mod offsets;
@@ -35,6 +36,7 @@ pub use self::api::{
 };
 pub use self::config::Config;
 pub use self::coordinator::Coordinator;
+pub use self::kafka_layout::in_kafka_layout;
 pub use self::machine::GroupMachine;
 pub use self::record::Key;
 pub use self::topics::{Times, Topics};

@@ -8,5 +8,6 @@ pub mod fading;
 pub mod groups;
 pub mod machine;
 pub mod partition;
+pub mod pattern;
 pub mod producers;
 pub mod transactions;

@@ -93,7 +93,7 @@ apis! {
     Fetch 1 fetch 4..=17 flexible 12;
     ListOffsets 2 list_offsets 1..=10 flexible 6;
     Metadata 3 metadata 0..=13 flexible 9;
-    OffsetCommit 8 offset_commit 2..=9 flexible 8;
+    OffsetCommit 8 offset_commit 1..=9 flexible 8;
     OffsetFetch 9 offset_fetch 1..=9 flexible 6;
     FindCoordinator 10 find_coordinator 0..=4 flexible 3;
     JoinGroup 11 join_group 0..=9 flexible 6;
@@ -117,7 +117,7 @@ apis! {
     DescribeAcls 29 describe_acls 1..=3 flexible 2;
     CreateAcls 30 create_acls 1..=3 flexible 2;
     DeleteAcls 31 delete_acls 1..=3 flexible 2;
-    DescribeConfigs 32 describe_configs 1..=4 flexible 4;
+    DescribeConfigs 32 describe_configs 0..=4 flexible 4;
     AlterConfigs 33 alter_configs 0..=2 flexible 2;
     AlterReplicaLogDirs 34 alter_replica_log_dirs 1..=2 flexible 2;
     DescribeLogDirs 35 describe_log_dirs 1..=4 flexible 2;
@@ -133,10 +133,11 @@ apis! {
     AlterClientQuotas 49 alter_client_quotas 0..=1 flexible 1;
     DescribeUserScramCredentials 50 describe_user_scram_credentials 0..=0 flexible 0;
     AlterUserScramCredentials 51 alter_user_scram_credentials 0..=0 flexible 0;
+    DescribeQuorum 55 describe_quorum 0..=2 flexible 0;
     DescribeCluster 60 describe_cluster 0..=2 flexible 0;
     DescribeProducers 61 describe_producers 0..=0 flexible 0;
     DescribeTransactions 65 describe_transactions 0..=0 flexible 0;
-    ListTransactions 66 list_transactions 0..=1 flexible 0;
+    ListTransactions 66 list_transactions 0..=2 flexible 0;
     ConsumerGroupHeartbeat 68 consumer_group_heartbeat 0..=1 flexible 0;
     ConsumerGroupDescribe 69 consumer_group_describe 0..=1 flexible 0;
     ListConfigResources 74 list_config_resources 0..=1 flexible 0;

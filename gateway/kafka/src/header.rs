@@ -19,7 +19,7 @@ impl RequestHeader {
     /// Bytes of the shortest one.
     pub const LEN_MIN: usize = 8;
 
-    /// Of an API or version that is not in the table, only the first three fields are read.
+    /// Of an API or version that is not in the table, the client id is read if there is one, and nothing after it.
     pub fn decode(from: &mut Reader) -> Result<Self, DecodeError> {
         let (api_key, version, correlation_id) = (from.i16()?, from.i16()?, from.i32()?);
         let mut header = Self { api_key, version, correlation_id, client_id: None };
@@ -29,6 +29,8 @@ impl RequestHeader {
             if form.flexible {
                 from.skip_tags()?;
             }
+        } else {
+            header.client_id = from.string(false).ok().flatten();
         }
         Ok(header)
     }

@@ -112,7 +112,9 @@ fn told(id: &str, code: ErrorCode) -> ErrorInfo {
         ErrorCode::ConcurrentTransactions => "its last transaction is being ended: try again",
         ErrorCode::CoordinatorLoading => "its coordinator is reading its state: try again",
         ErrorCode::CoordinatorUnavailable => "its coordinator can't serve it now: try again",
-        ErrorCode::InvalidTransactionTimeout => "a transaction may be open for 1 ms to 15 minutes",
+        ErrorCode::InvalidTransactionTimeout => {
+            "the timeout must be between 1 ms and the gateway's transactions.timeout-max"
+        }
         ErrorCode::InvalidTransactionState => "it has no transaction that can be ended like this",
         ErrorCode::InvalidProducerMapping => "the cluster does not know this producer of it any more: begin anew",
         _ => "refused",

@@ -179,6 +179,7 @@ mod tests {
         assert_eq!(on.validate(), Ok(()));
         let wrong = [
             ("kafka.advertised", KafkaConfig { listen: "0.0.0.0:9092".to_owned(), ..on.clone() }),
+            ("kafka.advertised", KafkaConfig { advertised: "0.0.0.0:9092".to_owned(), ..on.clone() }),
             ("kafka.listen", KafkaConfig { listen: "localhost".to_owned(), ..on.clone() }),
             ("kafka.key", KafkaConfig { cert: "cert.pem".into(), ..on.clone() }),
             ("kafka.cert", KafkaConfig { login: vec![Mechanism::Plain], ..on.clone() }),

@@ -1,12 +1,12 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use esker_net::check_advertised;
 use esker_types::units::Interval;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::access::{Mechanism, Rights};
-use super::kafka::host_and_port;
 use crate::certificates::Names;
 
 /// An address for Kafka clients, and who comes in there.
@@ -79,8 +79,8 @@ impl ListenerConfig {
         if self.advertised.is_empty() && listen.ip().is_unspecified() {
             return Err(format!("{key}.advertised must be set: no client can connect to {}", listen.ip()));
         }
-        if !self.advertised.is_empty() && host_and_port(&self.advertised).is_none() {
-            return Err(format!("{key}.advertised must be host:port, it is {:?}", self.advertised));
+        if !self.advertised.is_empty() {
+            check_advertised(&format!("{key}.advertised"), &self.advertised)?;
         }
         if is_set(&self.cert) != is_set(&self.key) {
             return Err(format!("{key}.cert and {key}.key must be set both or neither"));

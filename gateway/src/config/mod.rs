@@ -8,11 +8,13 @@ mod listener;
 mod objects;
 mod prices;
 mod tokens;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use esker_net::check_advertised;
 use esker_types::units::{ByteCount, Interval};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -27,6 +29,7 @@ pub use listener::ListenerConfig;
 pub use objects::ObjectsConfig;
 pub use prices::PricesConfig;
 pub use tokens::TokensConfig;
+pub use transactions::TransactionsConfig;
 
 /// A broker: its doors, its identity, and the memory it may use.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -62,6 +65,8 @@ pub struct Config {
     pub read: ReadConfig,
     /// Consumer groups.
     pub groups: GroupsConfig,
+    /// Limits of transactions.
+    pub transactions: TransactionsConfig,
     /// Does nothing: `metadata.session-ttl` of the metadata nodes says how long a session lasts without renewal, for all nodes
     /// alike.
     pub session_ttl: Interval,
@@ -201,6 +206,7 @@ impl Default for Config {
             append: AppendConfig::default(),
             read: ReadConfig::default(),
             groups: GroupsConfig::default(),
+            transactions: TransactionsConfig::default(),
             session_ttl: Interval::secs(2),
             drain_timeout: Interval::secs(30),
             objects: ObjectsConfig::default(),
@@ -284,6 +290,9 @@ impl Config {
         }
         self.quic.validate()?;
         self.kafka.validate()?;
+        if !self.internal.advertised.is_empty() {
+            check_advertised("internal.advertised", &self.internal.advertised)?;
+        }
         self.tokens.validate()?;
         self.console.validate()?;
         self.prices.validate()?;
@@ -325,6 +334,7 @@ impl Config {
         within("read.concurrency", self.read.concurrency.into(), 1, 1 << 16)?;
         within("read.replay-threads", self.read.replay_threads.into(), 0, 1 << 10)?;
         within("read.timeout", millis(self.read.timeout), 10, 600_000)?;
+        within("transactions.timeout-max", millis(self.transactions.timeout_max), 1_000, i32::MAX as u64)?;
         self.objects.validate()?;
         within("session-ttl", millis(self.session_ttl), 500, 60_000)
     }
@@ -351,11 +361,7 @@ impl QuicConfig {
         if self.listen.parse::<SocketAddr>().is_err() {
             return Err(format!("quic.listen must be an address such as 127.0.0.1:4433, it is {:?}", self.listen));
         }
-        if let Some(bad) =
-            self.advertised.iter().find(|a| a.rsplit_once(':').is_none_or(|(_, p)| p.parse::<u16>().is_err()))
-        {
-            return Err(format!("quic.advertised must hold host:port, it holds {bad:?}"));
-        }
+        self.advertised.iter().try_for_each(|address| check_advertised("quic.advertised", address))?;
         if self.connections_max == 0 || self.incoming_max == 0 {
             return Err("quic.connections-max and quic.incoming-max must be at least 1".to_owned());
         }
@@ -396,6 +402,9 @@ mod tests {
     #[test]
     fn defaults_are_valid_and_errors_name_the_key() {
         assert_eq!(Config::default().validate(), Ok(()));
+        let mut config = Config::default();
+        config.quic.advertised = vec!["localhost:4433".to_owned(), "0.0.0.0:4433".to_owned()];
+        assert!(config.validate().expect_err("a wildcard").contains("quic.advertised"));
         let mut config = Config::default();
         config.quic.mtu_max = 9000;
         assert!(config.validate().expect_err("too large").contains("quic.mtu-max"));

@@ -7,7 +7,7 @@ use super::replay::Replays;
 use super::session::{Call, Session};
 use super::{
     alter_configs, cluster, configs, epochs, fetch, groups, log_dirs, login, metadata, near, offsets, partitions,
-    producers, quotas, rights, topics, transactions, users,
+    producers, quorum, quotas, rights, topics, transactions, users,
 };
 use crate::gateway::Gateway;
 use crate::transactions::Transactions;
@@ -56,6 +56,7 @@ const SERVED: &[Api] = &[
     Api::AlterPartitionReassignments,
     Api::ListPartitionReassignments,
     Api::DescribeCluster,
+    Api::DescribeQuorum,
     Api::ListConfigResources,
     Api::DescribeTopicPartitions,
 ];
@@ -73,6 +74,8 @@ const TRANSACTIONS: &[Api] = &[
 ];
 /// Clients of newer versions look for this before they use the newer protocol of transactions.
 const TRANSACTION_FEATURE: (&str, i16) = ("transaction.version", 2);
+/// Management tools derive the broker's version from this. Level 25 is Kafka 4.0, the last release without share groups.
+const METADATA_FEATURE: (&str, i16) = ("metadata.version", 25);
 
 pub fn serves(api: Api, transactions: bool) -> bool {
     SERVED.contains(&api) || (transactions && TRANSACTIONS.contains(&api))
@@ -112,6 +115,7 @@ pub async fn answer(
         }
         Request::ListConfigResources(r) => Response::ListConfigResources(configs::list(session, call, r)),
         Request::DescribeCluster(r) => Response::DescribeCluster(cluster::describe(session, r)),
+        Request::DescribeQuorum(r) => Response::DescribeQuorum(quorum::describe(session, r).await),
         Request::DescribeTopicPartitions(r) => {
             Response::DescribeTopicPartitions(metadata::partitions(session, r).await)
         }
@@ -164,25 +168,23 @@ pub fn unknown_version(gateway: &Gateway) -> api_versions::Response {
 
 fn advertised(gateway: &Gateway) -> api_versions::Response {
     let transactions = Transactions::are_served(gateway);
-    let api_keys = ranges(transactions);
-    if !transactions {
-        return api_versions::Response { api_keys, ..Default::default() };
-    }
-    let (name, level) = TRANSACTION_FEATURE;
+    let features = || std::iter::once(METADATA_FEATURE).chain(transactions.then_some(TRANSACTION_FEATURE));
+    let supported = features().map(|(name, level)| api_versions::SupportedFeature {
+        name: name.to_owned(),
+        min_version: if name == METADATA_FEATURE.0 { level } else { 0 },
+        max_version: level,
+    });
+    let finalized = features().map(|(name, level)| api_versions::FinalizedFeature {
+        name: name.to_owned(),
+        max_version_level: level,
+        min_version_level: level,
+    });
     let version = gateway.view.read(|state| state.cluster().map_or(0, |cluster| cluster.version));
     api_versions::Response {
-        api_keys,
-        supported_features: vec![api_versions::SupportedFeature {
-            name: name.to_owned(),
-            min_version: 0,
-            max_version: level,
-        }],
+        api_keys: ranges(transactions),
+        supported_features: supported.collect(),
         finalized_features_epoch: version.into(),
-        finalized_features: vec![api_versions::FinalizedFeature {
-            name: name.to_owned(),
-            max_version_level: level,
-            min_version_level: level,
-        }],
+        finalized_features: finalized.collect(),
         ..Default::default()
     }
 }

@@ -12,7 +12,7 @@ use super::session::Session;
 use crate::auth::Resource;
 
 /// What stands in configuration files or was said at the cluster's birth, and where.
-pub(super) const STATIC: [(&str, &str); 7] = [
+pub(super) const STATIC: [(&str, &str); 9] = [
     ("auto.create.topics.enable", "it was chosen by `esker cluster init --auto-create-topics`"),
     ("connections.max.idle.ms", "it is kafka.idle-timeout in the gateway's configuration file"),
     (
@@ -20,9 +20,11 @@ pub(super) const STATIC: [(&str, &str); 7] = [
         "it follows from the bookies that `esker cluster init` found; topics may choose others",
     ),
     ("fetch.max.bytes", "it is kafka.fetch-bytes-max in the gateway's configuration file"),
+    ("inter.broker.protocol.version", "it names the Kafka release whose protocol is served"),
     ("min.insync.replicas", "it is the ack quorum that `esker cluster init` chose; topics may choose esker.ack.quorum"),
     ("num.partitions", "it was chosen by `esker cluster init --default-partitions`"),
     ("socket.request.max.bytes", "it is kafka.request-bytes-max in the gateway's configuration file"),
+    ("transaction.max.timeout.ms", "it is transactions.timeout-max in the gateway's configuration file"),
 ];
 
 /// What Kafka's tools ask brokers for, in the order of names.
@@ -40,6 +42,10 @@ pub fn shown(session: &Session, name: &str) -> Result<Vec<Shown>, ErrorInfo> {
                 "connections.max.idle.ms" => kafka.idle_timeout.0.as_millis().to_string(),
                 "default.replication.factor" => cluster.quorum.write.to_string(),
                 "fetch.max.bytes" => kafka.fetch_bytes_max.0.to_string(),
+                "inter.broker.protocol.version" => "4.0-IV3".to_owned(),
+                "transaction.max.timeout.ms" => {
+                    session.gateway().config.transactions.timeout_max.0.as_millis().to_string()
+                }
                 "min.insync.replicas" => cluster.quorum.ack.to_string(),
                 "num.partitions" => cluster.default_partitions.to_string(),
                 _ => kafka.request_bytes_max.0.to_string(),

@@ -117,6 +117,7 @@ fn config(setting: Shown, include_synonyms: bool, include_documentation: bool) -
     describe_configs::Config {
         name: setting.name.to_owned(),
         read_only: setting.source == SOURCE_STATIC,
+        is_default: setting.source == SOURCE_DEFAULT,
         config_source: setting.source,
         is_sensitive: false,
         synonyms: if include_synonyms { setting.synonyms } else { Vec::new() },

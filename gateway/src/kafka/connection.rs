@@ -107,8 +107,8 @@ enum Fault {
     Spread { api: &'static str, bytes: usize },
     #[error("its login is over, and it did not log in again")]
     LoginOver,
-    #[error("api key {key} version {version} is not served")]
-    NotServed { key: i16, version: i16 },
+    #[error("api key {} version {} is not served", .0.api_key, .0.version)]
+    NotServed(RequestHeader),
 }
 
 /// `certified`: the name that the client's certificate gives it.
@@ -135,6 +135,9 @@ pub async fn serve<R, W>(
         if let Err(fault) = read_requests(&session, frames, owed).await {
             if !matches!(fault, Fault::Frame(FrameError::Io(_) | FrameError::Deadline(_))) {
                 door.gateway.metrics.kafka_bad_requests.inc();
+            }
+            if let Fault::NotServed(header) = &fault {
+                door.gateway.metrics.kafka_unsupported.record(from, header);
             }
             tracing::debug!(%from, %fault, "a Kafka client's connection ends");
         }
@@ -231,7 +234,7 @@ fn decode(bytes: Bytes, transactions: bool) -> Result<Decoded, Fault> {
     let Some(api) = header.api().filter(|api| apis::serves(*api, transactions)) else {
         return match key == Api::ApiVersions as i16 {
             true => Ok(Decoded { header, request: None, bytes: len }),
-            false => Err(Fault::NotServed { key, version }),
+            false => Err(Fault::NotServed(header)),
         };
     };
     let api = api.name();

@@ -44,7 +44,7 @@ const FILE: &str = "Stands in the gateway's configuration file.";
 const BIRTH: &str = "Was chosen when the cluster was made.";
 
 /// In the order of names.
-const ALL: [(&str, Type, &str); 67] = [
+const ALL: [(&str, Type, &str); 69] = [
     ("auto.create.topics.enable", Boolean, BIRTH),
     ("background.threads", Int, THREADS),
     ("cleanup.policy", List, CLEANED),
@@ -67,6 +67,7 @@ const ALL: [(&str, Type, &str); 67] = [
     ("follower.replication.throttled.rate", Long, NO_COPYING),
     ("follower.replication.throttled.replicas", List, NO_COPYING),
     ("index.interval.bytes", Int, NO_FILES),
+    ("inter.broker.protocol.version", Text, "The Kafka release that management tools should assume."),
     ("leader.replication.throttled.rate", Long, NO_COPYING),
     ("leader.replication.throttled.replicas", List, NO_COPYING),
     (
@@ -115,6 +116,7 @@ const ALL: [(&str, Type, &str); 67] = [
     ("segment.jitter.ms", Long, "Kept for tools. Segments of different partitions end at different times anyway."),
     ("segment.ms", Long, ROLL),
     ("socket.request.max.bytes", Int, FILE),
+    ("transaction.max.timeout.ms", Int, FILE),
     ("unclean.leader.election.enable", Boolean, NO_LOSS),
 ];
 

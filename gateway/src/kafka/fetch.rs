@@ -10,6 +10,7 @@ use esker_types::Offset;
 use esker_types::error::ErrorInfo;
 use esker_types::transactions::Aborted;
 use esker_types::{ErrorCode, PartitionId};
+use esker_wire::native::GROUP_TOPIC;
 use futures_util::future::select_all;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -18,6 +19,7 @@ use super::brokers::{self, Broker, broker_id};
 use super::connection::{Counted, deadline};
 use super::errors;
 use super::near;
+use super::offsets_topic;
 use super::partitions;
 use super::replay::Replays;
 use super::session::Session;
@@ -43,6 +45,8 @@ struct Asked {
 struct Following {
     handle: Arc<Handle>,
     news: watch::Receiver<News>,
+    /// The partition belongs to `__consumer_offsets`.
+    holds_offsets: bool,
 }
 
 /// What is sent of a partition.
@@ -191,7 +195,7 @@ async fn follow(
         handle => handle,
     };
     let handle = handle.ok_or_else(|| session.gateway().not_owner(record.id, ErrorCode::NotOwner))?;
-    Ok(Following { news: handle.follow(), handle })
+    Ok(Following { news: handle.follow(), handle, holds_offsets: topic == GROUP_TOPIC })
 }
 
 /// Whether there is anything, and how many bytes the request may take of it.
@@ -252,7 +256,7 @@ async fn take(
         }
     }
     let read = match checked {
-        Ok(()) => read(session, replays, &following.handle, (news, committed), &asked.request, budget).await,
+        Ok(()) => read(session, replays, following, (news, committed), &asked.request, budget).await,
         Err(error) => Err(error),
     };
     match read {
@@ -286,7 +290,7 @@ async fn check(
 async fn read(
     session: &Session,
     replays: &mut Replays,
-    handle: &Arc<Handle>,
+    Following { handle, holds_offsets, .. }: &Following,
     (news, committed): (News, bool),
     request: &fetch::RequestPartition,
     budget: &mut Budget,
@@ -303,6 +307,7 @@ async fn read(
     }
     let (entries, source) = replays.read(session, handle, offset..news.high_watermark, limit).await?;
     let cut = cut(&entries, offset..end, limit, at_least_one)?;
+    let cut = if *holds_offsets { offsets_topic::translate(cut, limit, at_least_one)? } else { cut };
     let aborted = match committed && cut.len > 0 && news.has_aborted {
         true => aborted_in(gateway, handle, &entries, (offset, cut.next)).await?,
         false => Vec::new(),

@@ -27,9 +27,10 @@ pub async fn answer(session: &Session, call: &Call, request: metadata::Request) 
     };
     // Each once, however often it was named: an answer is never larger than the cluster.
     let asked = request.topics.unwrap_or_default();
-    let names: BTreeSet<String> = asked.iter().filter_map(|t| t.name.clone().filter(|name| !name.is_empty())).collect();
-    let ids: BTreeSet<Uuid> =
-        asked.iter().filter(|t| t.name.is_none() && !t.topic_id.is_nil()).map(|t| t.topic_id).collect();
+    // A topic id decides, whatever the name beside it: the Java client sends an empty one, librdkafka none.
+    let (by_name, by_id): (Vec<_>, Vec<_>) = asked.into_iter().partition(|topic| topic.topic_id.is_nil());
+    let names: BTreeSet<String> = by_name.into_iter().filter_map(|t| t.name.filter(|name| !name.is_empty())).collect();
+    let ids: BTreeSet<Uuid> = by_id.into_iter().map(|topic| topic.topic_id).collect();
     if request.allow_auto_topic_creation && !names.is_empty() {
         auto_create(session, &names).await;
     }

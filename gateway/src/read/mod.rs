@@ -10,7 +10,7 @@ mod position;
 
 pub use aborted::{aborted_in, aborted_of, closed_end, decided_end};
 pub use cold::ColdReader;
-pub use cut::{cut, records};
+pub use cut::{Cut, cut, records};
 pub use partition::PartitionReader;
 pub use position::{Found, find_position, out_of_range, outside};
 

@@ -23,7 +23,7 @@ impl Guest for TransactionGuest {
     }
 
     fn machine(&self) -> Self::Machine {
-        Coordinator::new(Config::default())
+        Coordinator::new(Config { timeout_max: self.gateway.config.transactions.timeout_max.0, ..Config::default() })
     }
 
     async fn prepare(&self, _: PartitionId, _: &mut Self::Machine) -> Result<(), ErrorInfo> {

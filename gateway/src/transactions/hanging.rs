@@ -13,12 +13,12 @@ use tokio::time::Instant;
 
 use super::{TOPIC, Transactions};
 
-/// Longer than a transaction may take.
-const PATIENCE: Duration = Duration::from_secs(16 * 60);
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Looks for partitions whose last stable offset stands still, until the gateway stops.
 pub async fn run(transactions: &Transactions) {
+    // Longer than a transaction may take.
+    let patience = transactions.shared.gateway.config.transactions.timeout_max.0 + INTERVAL;
     let mut still: HashMap<PartitionId, (Offset, Instant)> = HashMap::new();
     while transactions.shared.cancel.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
         let mut seen = HashMap::new();
@@ -30,7 +30,7 @@ pub async fn run(transactions: &Transactions) {
             let known = still.get(&handle.id).filter(|(offset, _)| *offset == news.last_stable).copied();
             let (offset, since) = known.unwrap_or((news.last_stable, Instant::now()));
             seen.insert(handle.id, (offset, since));
-            if since.elapsed() >= PATIENCE
+            if since.elapsed() >= patience
                 && let Some(identity) = transactions.who_began(handle.id, offset).await
                 && let Err(error) = transactions.take_back(handle.id, identity).await
             {

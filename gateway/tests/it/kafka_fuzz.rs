@@ -147,6 +147,12 @@ fn valid(api: Api, version: i16, random: &mut Random) -> Request {
             let request = list_partition_reassignments::Request { topics: Some(vec![topics]), ..Default::default() };
             Request::ListPartitionReassignments(request)
         }
+        Api::DescribeQuorum => {
+            let partitions = vec![esker_kafka::describe_quorum::RequestPartition::default()];
+            let topic_name = "__cluster_metadata".to_owned();
+            let topics = vec![esker_kafka::describe_quorum::RequestTopic { topic_name, partitions }];
+            Request::DescribeQuorum(esker_kafka::describe_quorum::Request { topics })
+        }
         Api::DescribeCluster => Request::DescribeCluster(describe_cluster::Request::default()),
         Api::DescribeTopicPartitions => {
             let topics = vec![describe_topic_partitions::RequestTopic { name: topic }];

@@ -5,10 +5,10 @@ use std::time::Duration;
 use esker_client::Start;
 use esker_kafka::{
     Request, Response, add_partitions_to_txn, code, describe_producers, end_txn, fetch, find_coordinator,
-    init_producer_id, write_txn_markers,
+    init_producer_id, list_transactions, write_txn_markers,
 };
 use esker_metadata_core::{Command, DeleteTopic};
-use esker_types::Quorum;
+use esker_types::{ErrorCode, Quorum};
 use esker_wire::batch::{Compression, ProducerStamp, split};
 
 use crate::kafka_client::{Kafka, batch, fetch_of, produce_of};
@@ -192,7 +192,7 @@ async fn an_operator_ends_what_hangs() {
     assert_eq!(take_back(&mut kafka, me, false).await, code::NONE);
     stable(&mut kafka, 2).await;
     assert_eq!(open_transactions(&mut kafka).await, []);
-    assert_eq!(end(&mut kafka, 5, me, true).await.error_code, code::INVALID_TXN_STATE);
+    assert_eq!(end(&mut kafka, 5, me, true).await.error_code, code::PRODUCER_FENCED);
 
     // Nobody knows of the next one any more.
     let me = init(&mut kafka).await;
@@ -202,4 +202,53 @@ async fn an_operator_ends_what_hangs() {
     within(async { while take_back(&mut kafka, me, false).await != code::NONE {} }).await;
     stable(&mut kafka, 4).await;
     assert_eq!(seen(&committed(&mut kafka, 0).await).1, [(me.id, 0), (me.id, 2)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_largest_transaction_timeout_is_configurable() {
+    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
+    let change = |config: &mut esker_gateway::Config| {
+        config.kafka.listen = "127.0.0.1:0".to_owned();
+        config.transactions.timeout_max = "1h".parse().expect("an interval");
+    };
+    world.start_gateway_with("gateway-1", change).await;
+    let mut kafka = Kafka::connect(&world, "gateway-1").await;
+    init(&mut kafka).await;
+    for (transaction_timeout_ms, expected) in
+        [(3_600_000, code::NONE), (3_600_001, ErrorCode::InvalidTransactionTimeout.kafka())]
+    {
+        let transactional_id = Some(ID.to_owned());
+        let request = init_producer_id::Request { transactional_id, transaction_timeout_ms, ..Default::default() };
+        let Response::InitProducerId(answer) = kafka.ask(4, Request::InitProducerId(request)).await else {
+            panic!("another answer");
+        };
+        assert_eq!(answer.error_code, expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transactions_are_listed_by_a_pattern_of_the_whole_id() {
+    let (_world, mut kafka) = start().await;
+    init(&mut kafka).await;
+    let patterns =
+        [("", 1), ("tel.*", 1), ("other|teller", 1), ("tell", 0), ("tell|x", 0)].map(|(p, n)| (p, code::NONE, n));
+    let invalid = ["(", "x)|(.*"].map(|pattern| (pattern, code::INVALID_REGULAR_EXPRESSION, 0));
+    for (pattern, error_code, count) in patterns.into_iter().chain(invalid) {
+        let transactional_id_pattern = Some(pattern.to_owned());
+        let request =
+            Request::ListTransactions(list_transactions::Request { transactional_id_pattern, ..Default::default() });
+        let loaded = async {
+            loop {
+                let Response::ListTransactions(answer) = kafka.ask(2, request.clone()).await else {
+                    panic!("another answer");
+                };
+                if answer.error_code != code::COORDINATOR_LOAD_IN_PROGRESS {
+                    return answer;
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+        };
+        let answer = within(loaded).await;
+        assert_eq!((answer.error_code, answer.transaction_states.len()), (error_code, count), "{pattern}");
+    }
 }

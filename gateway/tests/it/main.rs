@@ -23,6 +23,7 @@ mod kafka_quotas;
 mod kafka_rights;
 mod kafka_rights_fuzz;
 mod kafka_tls;
+mod kafka_tools;
 mod kafka_topics;
 mod kafka_transactions;
 mod kafka_transactions_fuzz;

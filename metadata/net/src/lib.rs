@@ -11,6 +11,7 @@
 //! Architecture invariant: nothing here knows what a frame means, apart from HELLO and PING.
 
 mod address;
+mod advertised;
 mod config;
 mod error;
 mod handshake;
@@ -29,6 +30,7 @@ mod stream;
 mod tls;
 
 pub use address::{Address, BadAddress};
+pub use advertised::check_advertised;
 pub use config::{Identity, NetConfig};
 pub use error::{ConnectError, ListenError, RpcError, SendError, TrySendError};
 pub use hub::Hub;

@@ -283,6 +283,8 @@ impl<R: Rules> Coordinator<R> {
                 Phase::Ending { commit } | Phase::Complete { commit } if commit == r.commit => {
                     Response::Identity(Ok(txn.now))
                 }
+                // The abort raised the epoch, as after a timeout. Kafka Streams recovers from this error only.
+                _ if r.commit && txn.now != txn.ran => refuse(ErrorCode::ProducerFenced),
                 _ => refuse(ErrorCode::InvalidTransactionState),
             };
         }

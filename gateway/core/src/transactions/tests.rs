@@ -193,12 +193,13 @@ fn a_transaction_that_takes_too_long_is_taken_back() {
     assert_eq!(desk.state(), "Ongoing");
     desk.pass(1);
     assert_eq!(desk.state(), "PrepareAbort");
-    assert_eq!(desk.end(me, true, false), refused(ErrorCode::InvalidTransactionState));
+    assert_eq!(desk.end(me, true, false), refused(ErrorCode::ProducerFenced));
     // A coordinator that takes over goes on with it.
     let mut desk = Desk::new(desk.log);
     assert_eq!(desk.markers().len(), 1);
     assert_eq!(desk.state(), "CompleteAbort");
-    assert_eq!(identity(&desk.init(None, 2)).epoch, 2);
+    assert_eq!(desk.end(me, true, true), refused(ErrorCode::ProducerFenced));
+    assert_eq!(identity(&desk.init(None, 10)).epoch, 2);
 }
 
 #[test]

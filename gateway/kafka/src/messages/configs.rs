@@ -35,6 +35,7 @@ pub mod describe_configs {
             name: String = (0..),
             value: Option<String> = (0..) null(0..),
             read_only: bool = (0..),
+            is_default: bool = (0..=0),
             config_source: i8 = (1..) default(-1),
             is_sensitive: bool = (0..),
             synonyms: Vec<Synonym> = (1..),

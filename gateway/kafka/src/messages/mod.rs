@@ -10,6 +10,7 @@ mod data;
 mod groups;
 mod logins;
 mod offsets;
+mod quorum;
 mod quotas;
 mod topics;
 mod transactions;
@@ -28,6 +29,7 @@ pub use groups::{
 };
 pub use logins::{alter_user_scram_credentials, describe_user_scram_credentials, sasl_authenticate, sasl_handshake};
 pub use offsets::{offset_commit, offset_delete, offset_fetch};
+pub use quorum::describe_quorum;
 pub use quotas::{alter_client_quotas, describe_client_quotas};
 pub use topics::{create_partitions, create_topics, delete_records, delete_topics};
 pub use transactions::{

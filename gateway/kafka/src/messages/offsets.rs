@@ -24,6 +24,8 @@ pub mod offset_commit {
             partition_index: i32 = (0..),
             committed_offset: i64 = (0..),
             committed_leader_epoch: i32 = (6..) default(-1),
+            /// Ignored: offsets expire by the coordinator's clock.
+            commit_timestamp: i64 = (1..=1) default(-1),
             committed_metadata: Option<String> = (0..) null(0..) default(Some(String::new())),
         }
 

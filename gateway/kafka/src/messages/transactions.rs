@@ -203,6 +203,8 @@ pub mod list_transactions {
             state_filters: Vec<String> = (0..),
             producer_id_filters: Vec<i64> = (0..),
             duration_filter: i64 = (1..) default(-1),
+            /// A regular expression that must match the whole id. None or empty: all ids.
+            transactional_id_pattern: Option<String> = (2..) null(2..),
         }
 
         pub struct Response {

@@ -16,11 +16,17 @@ fn joined(parts: &[Bytes]) -> Bytes {
     parts.concat().into()
 }
 
+/// Versions that kafka-protocol does not have. `golden` has their bytes.
+const ONLY_OURS: &[(Api, i16)] = &[(Api::OffsetCommit, 1), (Api::DescribeConfigs, 0)];
+/// Fields of those versions.
+const ONLY_OUR_FIELDS: &[&str] = &["commit_timestamp", "is_default"];
+
 fn all() -> impl Iterator<Item = (Api, i16)> {
-    Api::ALL.iter().flat_map(|api| {
+    let all = Api::ALL.iter().flat_map(|api| {
         let (min, max) = api.versions();
         (min..=max).map(move |version| (*api, version))
-    })
+    });
+    all.filter(|version| !ONLY_OURS.contains(version))
 }
 
 /// Names of fields in the order of a `{:?}`, without those that the other side has and we do not serve.
@@ -36,7 +42,7 @@ fn names(debug: &str) -> Vec<&str> {
 fn assert_same_names(ours: &str, theirs: &str, what: &str) {
     let theirs = names(theirs);
     let mut rest = theirs.iter();
-    for name in names(ours) {
+    for name in names(ours).into_iter().filter(|name| !ONLY_OUR_FIELDS.contains(name)) {
         assert!(rest.any(|theirs| *theirs == name), "{what}: field {name} is out of place\n{ours}\n{theirs:?}");
     }
 }

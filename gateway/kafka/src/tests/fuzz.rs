@@ -59,6 +59,7 @@ const ADMIN: &[Api] = &[
     Api::AlterPartitionReassignments,
     Api::ListPartitionReassignments,
     Api::DescribeCluster,
+    Api::DescribeQuorum,
     Api::ListConfigResources,
     Api::DescribeTopicPartitions,
     Api::DescribeProducers,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::api::{Request, Response};
 use crate::header::RequestHeader;
-use crate::messages::{api_versions, metadata};
+use crate::messages::{api_versions, describe_configs, metadata};
 use crate::reader::{DecodeLimits, Reader};
 
 fn decode(bytes: &'static [u8]) -> (RequestHeader, Request) {
@@ -48,4 +48,37 @@ fn an_unsupported_version_is_answered_in_version_0() {
     };
     let parts = Response::ApiVersions(body).encode(0, 5);
     assert_eq!(parts.concat(), b"\x00\x00\x00\x10\x00\x00\x00\x05\x00\x23\x00\x00\x00\x01\x00\x12\x00\x00\x00\x03");
+}
+
+#[test]
+fn offset_commit_1_has_a_timestamp_in_each_partition() {
+    let (_, request) = decode(
+        b"\0\x08\0\x01\0\0\0\x04\0\x06sarama\0\x01g\0\0\0\x05\0\x01m\0\0\0\x01\0\x01t\0\0\0\x01\
+          \0\0\0\x02\0\0\0\0\0\0\x01\x2c\0\0\0\0\0\0\0\x09\0\x02hi",
+    );
+    let Request::OffsetCommit(body) = request else { panic!("another API") };
+    assert_eq!((body.group_id.as_str(), body.generation_id_or_member_epoch, body.retention_time_ms), ("g", 5, -1));
+    let at = &body.topics[0].partitions[0];
+    assert_eq!((at.partition_index, at.committed_offset, at.commit_timestamp), (2, 300, 9));
+    assert_eq!(at.committed_metadata.as_deref(), Some("hi"));
+}
+
+#[test]
+fn describe_configs_0_has_a_default_flag_in_place_of_the_source() {
+    let (name, value) = ("k".to_owned(), Some("v".to_owned()));
+    let config = describe_configs::Config { name, value, is_default: true, config_source: 5, ..Default::default() };
+    let (resource_name, configs) = ("t".to_owned(), vec![config]);
+    let result = describe_configs::ResourceResult { resource_type: 2, resource_name, configs, ..Default::default() };
+    let body = describe_configs::Response { throttle_time_ms: 0, results: vec![result] };
+    let bytes = Response::DescribeConfigs(body).encode(0, 5).concat();
+    assert_eq!(&bytes[8..], b"\0\0\0\0\0\0\0\x01\0\0\xff\xff\x02\0\x01t\0\0\0\x01\0\x01k\0\x01v\0\x01\0");
+}
+
+#[test]
+fn the_client_id_of_an_unsupported_version_is_read() {
+    let header = |bytes: &'static [u8]| {
+        RequestHeader::decode(&mut Reader::new(Bytes::from_static(bytes), DecodeLimits::default())).expect("header")
+    };
+    assert_eq!(header(b"\0\0\0\x02\0\0\0\x01\0\x03old").client_id.as_deref(), Some("old"));
+    assert_eq!(header(b"\0\0\0\x02\0\0\0\x01\0\x09old").client_id, None);
 }

@@ -206,6 +206,7 @@ pub async fn commit(
                 committed_offset: p.committed_offset,
                 committed_leader_epoch: p.committed_leader_epoch,
                 committed_metadata: p.committed_metadata,
+                ..Default::default()
             })
             .collect(),
     });

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use esker_gateway_core::partition::KnownProducer;
+use esker_gateway_core::pattern;
 use esker_gateway_core::transactions::{Described, Identity, List, Request, Response};
 use esker_kafka::{code, describe_producers, describe_transactions, list_transactions, write_txn_markers};
 use esker_metadata_core::rights::Operation;
@@ -159,9 +160,13 @@ fn place(session: &Session, partition: PartitionId) -> Option<(String, i32)> {
 }
 
 pub async fn list(session: &Session, request: list_transactions::Request) -> list_transactions::Response {
+    let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
+    let Ok(pattern) = pattern.map(pattern::whole_name).transpose() else {
+        return list_transactions::Response { error_code: code::INVALID_REGULAR_EXPRESSION, ..Default::default() };
+    };
     let (states, unknown): (Vec<String>, Vec<String>) =
         request.state_filters.into_iter().partition(|state| STATES.contains(&state.as_str()));
-    // Of names that mean nothing alone no transaction is.
+    // A filter that holds only unknown states matches no transaction.
     let none = states.is_empty() && !unknown.is_empty();
     let producers = request.producer_id_filters.into_iter().filter_map(|id| u64::try_from(id).ok().map(ProducerId));
     let filter = List { states, producers: producers.collect(), running_ms: request.duration_filter };
@@ -170,8 +175,8 @@ pub async fn list(session: &Session, request: list_transactions::Request) -> lis
         Ok(listed) => (listed, code::NONE),
         Err(error) => (Vec::new(), error.kafka()),
     };
-    let seen =
-        listed.into_iter().filter(|found| session.may(Operation::Describe, Resource::TransactionalId(&found.id)));
+    let matching = listed.into_iter().filter(|found| pattern.as_ref().is_none_or(|regex| regex.is_match(&found.id)));
+    let seen = matching.filter(|found| session.may(Operation::Describe, Resource::TransactionalId(&found.id)));
     let transaction_states = seen.map(|found| list_transactions::Transaction {
         transactional_id: found.id.to_string(),
         producer_id: i64::try_from(found.producer.0).unwrap_or(-1),

@@ -57,20 +57,7 @@ impl BatchBuilder {
         }
         self.max_ts = self.max_ts.max(timestamp_ms);
         let ts_delta = timestamp_ms.saturating_sub(self.base_ts);
-        let offset_delta = i64::from(self.count);
-        let len = record_body_len(ts_delta, offset_delta, key, value, headers);
-        self.out.reserve(len + varint::VARINT_MAX);
-        varint::put(&mut self.out, len as i64);
-        self.out.put_u8(0); // attributes: none are defined
-        varint::put(&mut self.out, ts_delta);
-        varint::put(&mut self.out, offset_delta);
-        put_bytes(&mut self.out, key);
-        put_bytes(&mut self.out, value);
-        varint::put(&mut self.out, headers.len() as i64);
-        for header in headers {
-            put_bytes(&mut self.out, Some(&header.key));
-            put_bytes(&mut self.out, header.value.as_deref());
-        }
+        put_record(&mut self.out, (ts_delta, i64::from(self.count)), key, value, headers);
         self.count += 1;
     }
 
@@ -144,6 +131,29 @@ fn compress_in_place(out: &mut BytesMut, compression: Compression) -> Compressio
         }
         // Writing to memory fails only if the codec can't have the memory it needs: send as it is.
         Ok(_) | Err(_) => Compression::None,
+    }
+}
+
+#[inline]
+pub(super) fn put_record(
+    out: &mut BytesMut,
+    (ts_delta, offset_delta): (i64, i64),
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: &[Header],
+) {
+    let len = record_body_len(ts_delta, offset_delta, key, value, headers);
+    out.reserve(len + varint::VARINT_MAX);
+    varint::put(out, len as i64);
+    out.put_u8(0); // attributes: none are defined
+    varint::put(out, ts_delta);
+    varint::put(out, offset_delta);
+    put_bytes(out, key);
+    put_bytes(out, value);
+    varint::put(out, headers.len() as i64);
+    for header in headers {
+        put_bytes(out, Some(&header.key));
+        put_bytes(out, header.value.as_deref());
     }
 }
 

@@ -1,9 +1,10 @@
 //! Batches without some of their records, as compaction leaves them: what stays keeps its offset.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use esker_types::{Offset, checksum};
 
 use super::body::Batch;
+use super::builder::put_record;
 use super::codec::DecodeLimits;
 use super::error::BatchError;
 use super::header::{
@@ -50,6 +51,33 @@ impl Batch {
         put(&mut out, AT_COUNT, &count.to_be_bytes());
         put(&mut out, AT_MAX_TS, &largest.to_be_bytes());
         sealed(out).map(Left::Some)
+    }
+
+    /// The batch with each record's key and value replaced by those that `translate` returns; None leaves the record out. Offsets and
+    /// timestamps stay, and the batch uses up all of its offsets even if no record is left.
+    ///
+    /// # Errors
+    /// If the records can't be read within `limits`.
+    pub fn translate(
+        &self,
+        limits: DecodeLimits,
+        mut translate: impl FnMut(&Record) -> Option<(Bytes, Option<Bytes>)>,
+    ) -> Result<Self, BatchError> {
+        let header = self.header();
+        let (mut body, mut count) = (BytesMut::new(), 0i32);
+        for record in self.records(limits)? {
+            let record = record?;
+            if let Some((key, value)) = translate(&record) {
+                let deltas = (record.timestamp_ms.saturating_sub(header.base_ts), record.offset - header.base_offset);
+                put_record(&mut body, deltas, Some(&key), value.as_deref(), &record.headers);
+                count += 1;
+            }
+        }
+        let compression = header.compression()?;
+        let mut out = BytesMut::from(&self.bytes()[..BATCH_HEADER_LEN]);
+        out.extend_from_slice(&compression.compress(&body).map_err(|_| BatchError::Compress(compression))?);
+        put(&mut out, AT_COUNT, &count.to_be_bytes());
+        sealed(out)
     }
 
     /// A batch without records, which uses up the offsets [from, to) and is nobody's. At most 2^31 of them.
