@@ -5,6 +5,7 @@
 
 mod calls;
 mod fake;
+mod frozen_types;
 mod history;
 mod produce;
 mod read;
