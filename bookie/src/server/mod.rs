@@ -12,6 +12,7 @@ mod tests;
 
 use std::io;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use esker_metadata_client::{Board, MetadataStore};
@@ -114,7 +115,17 @@ impl Server {
     ///
     /// # Errors
     /// One line that says what to do. The instance may be registered by then; nothing else has changed.
-    pub async fn start(config: Config, deps: Deps<'_>) -> Result<Self, StartError> {
+    ///
+    /// The future is boxed so that the bookie's tasks are compiled once, in this crate and at its optimisation level, and not in each caller.
+    #[inline(never)]
+    pub fn start(
+        config: Config,
+        deps: Deps<'_>,
+    ) -> Pin<Box<dyn Future<Output = Result<Self, StartError>> + Send + '_>> {
+        Box::pin(Self::start_unboxed(config, deps))
+    }
+
+    async fn start_unboxed(config: Config, deps: Deps<'_>) -> Result<Self, StartError> {
         config.validate().map_err(StartError::Config)?;
         let listen: Address = config.listen.parse()?;
         let Deps { network, store, registry, cancel, hooks } = deps;

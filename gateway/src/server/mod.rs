@@ -5,6 +5,7 @@ mod stop;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,7 +95,17 @@ const REGISTER_WAIT: Duration = Duration::from_secs(20);
 
 impl Server {
     /// Opens the doors and registers. At return the gateway is in metadata and will be given partitions.
-    pub async fn start(config: Config, deps: Deps<'_>) -> Result<Self, StartError> {
+    ///
+    /// The future is boxed so that the gateway's tasks are compiled once, in this crate and at its optimisation level, and not in each caller.
+    #[inline(never)]
+    pub fn start(
+        config: Config,
+        deps: Deps<'_>,
+    ) -> Pin<Box<dyn Future<Output = Result<Self, StartError>> + Send + '_>> {
+        Box::pin(Self::start_unboxed(config, deps))
+    }
+
+    async fn start_unboxed(config: Config, deps: Deps<'_>) -> Result<Self, StartError> {
         config.validate().map_err(StartError::Config)?;
         let Deps { network, store, view, registry, cancel } = deps;
         let cancel = cancel.child_token();
