@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
 # The object tier against an S3 server that somebody else wrote: moto (PyPI `moto[server,s3]`). Sets a bucket up, checks
-# it, and shows what a missing bucket and a wrong endpoint look like. SKIPs where moto_server is not installed.
-#   python3 -m venv /tmp/moto && /tmp/moto/bin/pip install 'moto[server,s3]'
-#   MOTO_SERVER=/tmp/moto/bin/moto_server bench/s3-compat.sh [path of esker]
+# it, offloads to it and restores from it, and shows what a missing bucket and a wrong endpoint look like.
+#   bench/s3-compat.sh [path of esker]
+# Installs moto below target/, unless MOTO_SERVER names a moto_server.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-moto=${MOTO_SERVER:-$(command -v moto_server || true)}
-if [ -z "$moto" ] || [ ! -x "$moto" ]; then
-    echo "SKIP: moto_server is not installed (MOTO_SERVER names it)"
+venv=${CARGO_TARGET_DIR:-target}/moto
+moto=${MOTO_SERVER:-$venv/bin/moto_server}
+if [ ! -x "$moto" ] && ! { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check "moto[s3]==5.*" flask flask-cors; }; then
+    echo "SKIP  bench/s3-compat.sh: moto can't be installed"
     exit 0
 fi
 esker=${1:-${ESKER_BIN:-target/release/esker}}
@@ -48,6 +49,8 @@ step "set up, twice"
 "$esker" bucket setup "$url"
 step "check"
 "$esker" bucket check "$url"
+step "offload and restore"
+bench/store-round-trip.sh "$esker" "$url"
 step "an endpoint where nobody listens"
 refused "can't reach the store" "$esker" bucket setup "${url/:$port/:1}"
 step "credentials in the URL"
