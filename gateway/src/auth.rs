@@ -23,16 +23,22 @@ pub struct Principal {
     pub rights: Rights,
     /// Of the user's row when it logged in. None: it did not, or by a certificate or a token.
     pub generation: Option<u64>,
+    /// Authenticated by an admin certificate of the cluster's own CA.
+    has_admin_certificate: bool,
 }
 
 impl Principal {
     pub fn anonymous(from: SocketAddr, rights: Rights) -> Self {
-        Self { name: Arc::from(ANONYMOUS), from, rights, generation: None }
+        Self { name: Arc::from(ANONYMOUS), from, rights, generation: None, has_admin_certificate: false }
     }
 
     /// `generation`: of its row. None: who has a certificate or a token needs none.
     pub fn user(name: &str, generation: Option<u64>, from: SocketAddr, rights: Rights) -> Self {
-        Self { name: format!("{USER}{name}").into(), from, rights, generation }
+        Self { name: format!("{USER}{name}").into(), from, rights, generation, has_admin_certificate: false }
+    }
+
+    pub fn by_admin_certificate(name: &str, from: SocketAddr) -> Self {
+        Self { has_admin_certificate: true, ..Self::user(name, None, from, Rights::All) }
     }
 
     pub fn is_user(&self, name: &str, generation: Option<u64>) -> bool {
@@ -54,7 +60,8 @@ impl Principal {
         let user = self.name.strip_prefix(USER).and_then(|name| state.user(name));
         match self.generation {
             Some(generation) => user.is_some_and(|user| user.generation == generation && !user.disabled),
-            None => user.is_none_or(|user| !user.disabled),
+            // Deleting a user named `admin` must not lock out the admin certificate of that name.
+            None => user.is_none_or(|user| !user.disabled || (user.deleted && self.has_admin_certificate)),
         }
     }
 

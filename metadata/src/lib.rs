@@ -20,6 +20,7 @@ mod nodes;
 mod proposer;
 mod raft;
 mod reads;
+mod roles;
 mod server;
 mod service;
 mod sessions;

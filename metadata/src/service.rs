@@ -9,7 +9,7 @@ use esker_metadata_client::messages::{
     pack_answer, unpack,
 };
 use esker_metadata_core::wire::DecodeError;
-use esker_metadata_core::{Command, CommandResult, Reply};
+use esker_metadata_core::{Command, CommandResult, Reject, Reply, State};
 use esker_net::{BoxFuture, ConnectionCtx, Service, refusal, unknown_opcode};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Frame, Role, opcode::CONDITIONS, opcode::metadata as opcode};
@@ -22,7 +22,7 @@ use crate::metrics::Metrics;
 use crate::proposer::ProposeFault;
 use crate::raft::rpc::RaftDoor;
 use crate::reads::{ReadFault, Reads};
-use crate::watch;
+use crate::{roles, watch};
 
 pub struct Door {
     pub raft: RaftDoor,
@@ -88,12 +88,22 @@ impl Door {
 
     async fn propose(&self, ctx: &ConnectionCtx, frame: &Frame) -> Result<Frame, ErrorInfo> {
         let request: ProposeRequest = unpack(frame).map_err(|error| malformed(&error))?;
-        if ctx.peer.role == Role::Bookie && request.commands.iter().any(Command::is_about_rights) {
-            return Err(ErrorInfo::new(ErrorCode::NotAuthorized, "a bookie may not change users or rules"));
+        let (mut commands, peer) = (request.commands, (ctx.peer.role, ctx.peer.name.as_str()));
+        self.admin.applied.read(|state| commands.iter().try_for_each(|one| roles::authorize(state, peer, one)))?;
+        let rejected = self.precheck(&mut commands).await?;
+        if commands.is_empty() && !rejected.is_empty() {
+            let results = rejected.into_iter().map(|(_, reject)| Err(reject)).collect();
+            return Ok(pack_answer(
+                frame,
+                &ProposeAnswer { revision: self.admin.applied.read(State::revision), results },
+            ));
         }
-        match self.admin.proposer.propose(request.commands).await {
-            Ok(done) => {
+        match self.admin.proposer.propose(commands).await {
+            Ok(mut done) => {
                 self.note_sessions(&done.results, ctx.id);
+                for (index, reject) in rejected {
+                    done.results.insert(index.min(done.results.len()), Err(reject));
+                }
                 Ok(pack_answer(frame, &ProposeAnswer { revision: done.revision, results: done.results }))
             }
             Err(fault) => Err(match fault {
@@ -104,6 +114,23 @@ impl Door {
                 ProposeFault::Unknown(_) => ErrorInfo::new(ErrorCode::TimedOutUnknown, fault.to_string()),
             }),
         }
+    }
+
+    /// Removes the commands that fail [`State::precheck`] and returns their former indexes, ascending. The others proceed: a
+    /// request carries the commands of unrelated callers.
+    async fn precheck(&self, commands: &mut Vec<Command>) -> Result<Vec<(usize, Reject)>, ErrorInfo> {
+        if !self.admin.applied.read(|state| commands.iter().any(|command| state.needs_precheck(command))) {
+            return Ok(Vec::new());
+        }
+        self.fresh().await?;
+        let mut rejected = Vec::new();
+        for (index, command) in std::mem::take(commands).into_iter().enumerate() {
+            match self.admin.applied.read(|state| state.precheck(&command)) {
+                Ok(()) => commands.push(command),
+                Err(reject) => rejected.push((index, reject)),
+            }
+        }
+        Ok(rejected)
     }
 
     /// A process that dies before its first renewal is found as quickly as any other.
@@ -121,11 +148,15 @@ impl Door {
 
     async fn read(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {
         let request: ReadRequest = unpack(frame).map_err(|error| malformed(&error))?;
+        self.fresh().await?;
+        let answer = self.admin.applied.read(|state| state.answer(&request.query));
+        Ok(pack_answer(frame, &ReadAnswer { answer }))
+    }
+
+    /// Waits until the applied state includes every entry committed before the call.
+    async fn fresh(&self) -> Result<(), ErrorInfo> {
         match self.reads.fresh().await {
-            Ok(()) => {
-                let answer = self.admin.applied.read(|state| state.answer(&request.query));
-                Ok(pack_answer(frame, &ReadAnswer { answer }))
-            }
+            Ok(()) => Ok(()),
             Err(ReadFault::NotLeader) => Err(not_leader(&self.admin.leadership)),
             Err(fault @ ReadFault::NoQuorum) => Err(ErrorInfo::new(ErrorCode::MetadataUnavailable, fault.to_string())),
             Err(fault @ ReadFault::Overloaded) => Err(ErrorInfo::new(ErrorCode::Overloaded, fault.to_string())),
@@ -149,9 +180,7 @@ impl Door {
         if !self.admin.leadership.is_established() {
             return Err(not_leader(&self.admin.leadership));
         }
-        let known = |state: &esker_metadata_core::State| {
-            state.session(request.session).is_some_and(|session| session.boot == request.boot)
-        };
+        let known = |state: &State| state.session(request.session).is_some_and(|session| session.boot == request.boot);
         if !self.admin.applied.read(known) {
             let text = format!("session {} has ended: step down and register again", request.session);
             return Err(ErrorInfo::new(ErrorCode::NoSuchSession, text));

@@ -18,7 +18,6 @@ use super::frames::{FrameReader, FrameWriter, Ingress};
 use super::lane::Lane;
 use super::login::{self, Login};
 use crate::auth::Principal;
-use crate::config::Rights;
 use crate::gateway::{Allowance, Gateway};
 
 /// How long a refused client is given to take the reason.
@@ -135,7 +134,7 @@ async fn identify(
     let config = &gateway.config.quic;
     let rights = config.rights.of(config.knows_callers());
     match shown {
-        Some(Shown::Admin(name)) => return Ok((Principal::user(&name, None, from, Rights::All), None)),
+        Some(Shown::Admin(name)) => return Ok((Principal::by_admin_certificate(&name, from), None)),
         Some(Shown::User(name)) => return Ok((Principal::user(&name, None, from, rights), None)),
         None if !config.login.is_empty() => {}
         None if config.knows_callers() => {

@@ -115,7 +115,7 @@ crate::messages! {
         6 without: Vec<Mechanism> = [uint32, repeated],
         /// Whoever is logged in as the user is out.
         7 log_out: bool = [bool],
-        /// Nothing of the user stays.
+        /// Removes the user. From `cluster.version` 8 on a tombstone remains.
         8 delete: bool = [bool],
         /// Random, kept from the first such command: what unknown users seem to have is made of it, by every gateway alike.
         9 decoy: Secret = [bytes = "vec"],
@@ -570,12 +570,5 @@ impl Command {
 impl From<Rewrite> for Command {
     fn from(command: Rewrite) -> Self {
         Self::Rewrite(Arc::new(command))
-    }
-}
-
-impl Command {
-    /// Changes who may do what: for gateways and operators, not for storage nodes.
-    pub fn is_about_rights(&self) -> bool {
-        matches!(self, Self::CreateAcl(_) | Self::DeleteAcls(_) | Self::AlterUser(_) | Self::AlterQuota(_))
     }
 }

@@ -128,8 +128,13 @@ impl State {
         self.users.get(name)
     }
 
-    /// In order of names.
-    pub fn users(&self) -> impl ExactSizeIterator<Item = &Arc<UserRecord>> {
+    /// In order of names, without deleted users.
+    pub fn users(&self) -> impl Iterator<Item = &Arc<UserRecord>> {
+        self.user_rows().filter(|user| !user.deleted)
+    }
+
+    /// Including the tombstones of deleted users, which [`State::user`] returns too.
+    pub fn user_rows(&self) -> impl ExactSizeIterator<Item = &Arc<UserRecord>> {
         self.users.values()
     }
 

@@ -136,7 +136,7 @@ impl Store {
         rows.extend(old.deleted_partitions().cloned().map(Change::Deleted));
         rows.extend(old.groups().cloned().map(Change::Group));
         rows.extend(old.brokers().cloned().map(Change::Broker));
-        rows.extend(old.users().cloned().map(Change::User));
+        rows.extend(old.user_rows().cloned().map(Change::User));
         rows.extend(old.acls().cloned().map(Change::Acl));
         rows.extend(old.quotas().cloned().map(Change::Quota));
         for topic in old.topics() {

@@ -60,7 +60,7 @@ pub enum User {
         #[command(flatten)]
         output: Output,
     },
-    /// Delete a user, who is out at once. Example: esker user delete ann
+    /// Delete a user and reject its password, tokens and certificates. Example: esker user delete ann
     Delete {
         name: String,
         #[command(flatten)]

@@ -46,8 +46,10 @@ const REQUEST_TIME_VERSION: u32 = 6;
 const LISTENERS_VERSION: u32 = 6;
 /// From this `cluster.version` on users have tenants and groups, and changes to topics a quota.
 const TENANTS_VERSION: u32 = 7;
+/// From this `cluster.version` on apply confines tenant admins to their tenant, and a deleted user leaves a tombstone.
+pub(crate) const ISOLATION_VERSION: u32 = 8;
 /// From this `cluster.version` on there are users and rules.
-const RIGHTS_VERSION: u32 = 5;
+pub(crate) const RIGHTS_VERSION: u32 = 5;
 /// From this `cluster.version` on there are settings of brokers, and topics remember that a default was chosen.
 const BROKER_SETTINGS_VERSION: u32 = 2;
 

@@ -2,15 +2,17 @@ use std::sync::Arc;
 
 use esker_types::ErrorCode;
 
-use super::{RIGHTS_VERSION, TENANTS_VERSION, Tx};
+use super::{ISOLATION_VERSION, RIGHTS_VERSION, TENANTS_VERSION, Tx};
 use crate::change::{AclKey, Change, CredentialKey, UserKey};
 use crate::command::{AlterUser, Asker, CreateAcl, DeleteAcls};
 use crate::records::{CredentialRecord, Mechanism, Secret, UserRecord};
 use crate::reply::{AclsReply, CommandResult, Reject, Reply};
-use crate::rights::{Acl, CLUSTER_NAME, Caller, Pattern, ResourceKind};
+use crate::rights::{Acl, CLUSTER_NAME, Caller, Operation, Pattern, ResourceKind};
 use crate::state::NOBODY;
 
 const USERS_MAX: usize = 10_000;
+/// Users and tombstones together.
+const USER_ROWS_MAX: usize = 100_000;
 const ACLS_MAX: usize = 50_000;
 /// Of names, principals and hosts, in bytes.
 const TEXT_MAX: usize = 255;
@@ -25,7 +27,13 @@ impl Tx<'_> {
         self.since(RIGHTS_VERSION, "users and rules need")?;
         let Some(by) = by else { return Ok(()) };
         let host = by.host.parse().map_err(|_| Reject::precondition(format!("{:?} is no address", by.host)))?;
-        match self.state.may_alter_rights(Caller::new(&[&by.name], host), name) {
+        let names = [by.name.as_str()];
+        let caller = Caller::new(&names, host);
+        // Older voters apply the ACLs of a disabled user, and old logs must replay to the same state.
+        let by_old_rule = self.cluster().version < ISOLATION_VERSION
+            && self.state.is_locked_out(caller)
+            && self.state.rules().allow(caller, Operation::Alter, ResourceKind::Cluster, CLUSTER_NAME);
+        match by_old_rule || self.state.may_alter_rights(caller, name) {
             true => Ok(()),
             false => Err(Reject::new(ErrorCode::NotAuthorized, format!("{} may not alter the cluster", by.name))),
         }
@@ -89,20 +97,34 @@ impl Tx<'_> {
             let reason = format!("user {:?} is not of the tenant that you look after", c.name);
             return Err(Reject::new(ErrorCode::NotAuthorized, reason));
         }
+        let isolates = self.cluster().version >= ISOLATION_VERSION;
+        if isolates {
+            self.state.check_isolation(c)?;
+        }
+        let (tombstone, old) = if old.as_ref().is_some_and(|old| old.deleted) { (old, None) } else { (None, old) };
+        if c.delete && old.is_none() {
+            let reason = format!(
+                "user {:?} does not exist; to lock out a token or certificate with this name, run `esker user set NAME \
+                 --disabled true`",
+                c.name
+            );
+            return Err(Reject::new(ErrorCode::UnknownUser, reason));
+        }
         let had: Vec<Mechanism> = self.state.credentials(&c.name).map(|row| row.mechanism).collect();
         let unknown = || Reject::new(ErrorCode::UnknownUser, format!("there is no such credential of {:?}", c.name));
-        if c.without.iter().any(|mechanism| !had.contains(mechanism)) || (c.delete && old.is_none()) {
+        if c.without.iter().any(|mechanism| !had.contains(mechanism)) {
             return Err(unknown());
         }
-        if old.is_none() && self.state.users().len() >= USERS_MAX {
-            let reason = format!("there are {USERS_MAX} users, as many as may");
-            return Err(Reject::new(ErrorCode::PolicyViolation, reason));
+        if old.is_none() {
+            self.check_user_limits(tombstone.is_some())?;
         }
         let gone: Vec<Mechanism> = had.into_iter().filter(|one| c.delete || c.without.contains(one)).collect();
         for mechanism in gone {
             self.put(Change::CredentialGone(CredentialKey { user: c.name.clone(), mechanism }));
         }
-        c.credentials.iter().for_each(|credential| self.put(Arc::new(credential.clone())));
+        if !(c.delete && isolates) {
+            c.credentials.iter().for_each(|credential| self.put(Arc::new(credential.clone())));
+        }
         if self.state.decoy().is_none() && !c.decoy.0.is_empty() {
             let none = || Secret(Vec::new());
             self.put(Arc::new(CredentialRecord {
@@ -123,7 +145,12 @@ impl Tx<'_> {
             generation,
             tenant: ruled.unwrap_or_default(),
             groups: Vec::new(),
+            deleted: false,
         };
+        if let Some(old) = old.as_ref().filter(|_| c.delete && isolates) {
+            self.put(Arc::new(UserRecord { disabled: true, deleted: true, tenant: old.tenant.clone(), ..fresh }));
+            return Ok(Reply::DONE);
+        }
         let mut user = old.as_deref().unwrap_or(&fresh).clone();
         user.tenant = c.tenant.clone().unwrap_or(user.tenant);
         user.groups = c.groups.as_ref().map_or(user.groups, |groups| groups.names.clone());
@@ -134,12 +161,30 @@ impl Tx<'_> {
         }
         let is_more = user.admin || user.disabled || !(user.tenant.is_empty() && user.groups.is_empty());
         match c.delete || !(logs_in || is_more) {
-            true if old.is_some() => self.put(Change::UserGone(UserKey { name: c.name.clone() })),
+            // Only an explicit `disabled: false` removes a tombstone without replacing it.
+            true if old.is_some() || (tombstone.is_some() && c.disabled == Some(false)) => {
+                self.put(Change::UserGone(UserKey { name: c.name.clone() }));
+            }
             true => {}
             false if old.as_deref() != Some(&user) => self.put(Arc::new(user)),
             false => {}
         }
         Ok(Reply::DONE)
+    }
+
+    fn check_user_limits(&self, has_row: bool) -> Result<(), Reject> {
+        let rows = self.state.user_rows().len();
+        let reason = if rows >= USERS_MAX && self.state.users().count() >= USERS_MAX {
+            format!("the cluster has reached its limit of {USERS_MAX} users")
+        } else if rows >= USER_ROWS_MAX && !has_row {
+            format!(
+                "the cluster has reached its limit of {USER_ROWS_MAX} current and deleted users: release a deleted name with \
+                 `esker user set NAME --disabled false`"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Reject::new(ErrorCode::PolicyViolation, reason))
     }
 }
 

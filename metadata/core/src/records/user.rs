@@ -27,6 +27,9 @@ crate::messages! {
         5 tenant: String = [string],
         /// What rules for `Group:NAME` mean too.
         6 groups: Vec<String> = [string, repeated],
+        /// A tombstone: always disabled, and not listed. Without it a token or certificate with this name would authenticate
+        /// as a user outside any tenant.
+        7 deleted: bool = [bool],
     }
 
     /// What proves a user's password by one mechanism. The password itself is nowhere.

@@ -5,7 +5,7 @@ use crate::state::State;
 
 /// In front of a user's name, where rules mean it.
 pub const USER: &str = "User:";
-const GROUP: &str = "Group:";
+pub(super) const GROUP: &str = "Group:";
 const TENANT: &str = "Tenant:";
 
 /// Over what a caller may do everything.
@@ -49,14 +49,25 @@ impl State {
         (!self.may_alter_rights(caller, None)).then_some(user.tenant.as_str())
     }
 
+    /// Whether the caller is a disabled or deleted user. Such a caller is authorized for nothing.
+    pub(crate) fn is_locked_out(&self, caller: Caller<'_>) -> bool {
+        self.any_row_of(caller).is_some_and(|user| user.disabled)
+    }
+
     fn row_of(&self, caller: Caller<'_>) -> Option<&UserRecord> {
-        let user = caller.names.iter().find_map(|name| self.user(name.strip_prefix(USER)?))?;
-        (!user.disabled).then_some(&**user)
+        self.any_row_of(caller).filter(|user| !user.disabled)
+    }
+
+    fn any_row_of(&self, caller: Caller<'_>) -> Option<&UserRecord> {
+        caller.names.iter().find_map(|name| self.user(name.strip_prefix(USER)?)).map(|user| &**user)
     }
 
     /// Decides with all that the caller's row says of it.
-    fn known<T>(&self, caller: Caller<'_>, decide: impl FnOnce(Caller<'_>, Admin) -> T) -> T {
-        let Some(user) = self.row_of(caller) else { return decide(caller, Admin::Nothing) };
+    fn known(&self, caller: Caller<'_>, decide: impl FnOnce(Caller<'_>, Admin) -> bool) -> bool {
+        let Some(user) = self.any_row_of(caller) else { return decide(caller, Admin::Nothing) };
+        if user.disabled {
+            return false;
+        }
         let admin = match user.admin {
             true if user.tenant.is_empty() => Admin::Cluster,
             true => Admin::Tenant,

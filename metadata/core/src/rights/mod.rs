@@ -4,6 +4,7 @@
 mod acl;
 mod decision;
 mod filter;
+mod isolation;
 mod quota;
 mod rules;
 

@@ -9,6 +9,7 @@ mod conditions;
 mod copies;
 mod format;
 mod groups;
+mod isolation;
 mod nodes;
 mod objects;
 mod ownership;
