@@ -89,7 +89,7 @@ impl Passwords {
         });
         known.unwrap_or_else(|| {
             let decoy = self.view.read(|state| state.decoy().map(<[u8]>::to_vec));
-            Credential::unknown(decoy.as_deref().unwrap_or(&self.secret), user, UNKNOWN_ITERATIONS)
+            Credential::unknown(decoy.as_deref().unwrap_or(&self.secret), digest, user, UNKNOWN_ITERATIONS)
         })
     }
 

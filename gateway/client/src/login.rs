@@ -14,8 +14,8 @@ const ITERATIONS: u32 = 4_096;
 const BY_TOKEN: &str = "OAUTHBEARER";
 
 /// Something that nobody can foresee.
-fn random() -> Result<[u8; 18], Error> {
-    let mut bytes = [0; 18];
+fn random() -> Result<[u8; scram::SALT_BYTES], Error> {
+    let mut bytes = [0; scram::SALT_BYTES];
     let filled = rustls::crypto::ring::default_provider().secure_random.fill(&mut bytes);
     filled.map_err(|_| Error::Config("the system gives no random numbers".to_owned()))?;
     Ok(bytes)

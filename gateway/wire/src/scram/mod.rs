@@ -11,6 +11,9 @@ use ring::{digest, hmac, pbkdf2};
 pub use client::{Client, Proof};
 pub use server::{Credential, First, Last, Server};
 
+/// Bytes in a salt that Esker generates. Unknown users get a salt of the same length.
+pub const SALT_BYTES: usize = 18;
+
 /// Of which the mechanism takes its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Digest {

@@ -1,7 +1,7 @@
 use subtle::ConstantTimeEq;
 
 use super::text::{decode, encode, unescape, value};
-use super::{Digest, Keys, Refused, xor};
+use super::{Digest, Keys, Refused, SALT_BYTES, xor};
 
 /// A message of the client is no longer.
 const MESSAGE_MAX: usize = 8 << 10;
@@ -57,10 +57,10 @@ impl First {
         let mut fields = bare.split(',');
         let user = unescape(value(fields.next(), 'n')?)?;
         let nonce = value(fields.next(), 'r')?;
-        // Nobody acts for somebody else, and extensions change what a login means.
+        // The authorization id, if present, must be the user itself.
         let acts_for =
             acting.map(|acting| if acting.is_empty() { Ok(user.clone()) } else { unescape(value(Some(acting), 'a')?) });
-        if user.is_empty() || nonce.is_empty() || fields.next().is_some() || acts_for != Some(Ok(user.clone())) {
+        if user.is_empty() || nonce.is_empty() || !fields.all(is_optional) || acts_for != Some(Ok(user.clone())) {
             return Err(Refused);
         }
         let header = text[..text.len() - bare.len()].to_owned();
@@ -87,7 +87,7 @@ impl Server {
         let nonce = value(fields.next(), 'r')?;
         // librdkafka before 2.6.1 says its own part twice. What counts is that ours is there, which nobody could foresee.
         let is_ours = nonce == self.nonce || nonce.strip_prefix(&self.client_nonce) == Some(&self.nonce);
-        if header != self.header.as_bytes() || !is_ours || fields.next().is_some() {
+        if header != self.header.as_bytes() || !is_ours || !fields.all(is_optional) {
             return Err(Refused);
         }
         let signed = [self.signed.as_bytes(), unproved.as_bytes()];
@@ -104,10 +104,20 @@ impl Server {
     }
 }
 
+/// Whether an extension can be ignored (RFC 5802, section 5.1). `m` is mandatory, and `tokenauth=true` means that the name is the
+/// id of a Kafka delegation token.
+fn is_optional(extension: &str) -> bool {
+    extension.split_once('=').is_some_and(|(key, value)| {
+        let is_well_formed = !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphabetic());
+        is_well_formed && key != "m" && !(key == "tokenauth" && value.eq_ignore_ascii_case("true"))
+    })
+}
+
 impl Credential {
     /// For a user who is not there: the same salt each time, and keys that no password has.
-    pub fn unknown(secret: &[u8], user: &str, iterations: u32) -> Self {
-        let salt = Digest::Sha256.hmac(secret, &[b"salt", user.as_bytes()]);
+    pub fn unknown(secret: &[u8], digest: Digest, user: &str, iterations: u32) -> Self {
+        let mut salt = Digest::Sha256.hmac(secret, &[b"salt", digest.mechanism().as_bytes(), user.as_bytes()]);
+        salt.truncate(SALT_BYTES);
         Self { iterations, salt, keys: Keys { stored: Vec::new(), server: Vec::new() } }
     }
 

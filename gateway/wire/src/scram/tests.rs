@@ -125,3 +125,30 @@ fn a_server_that_does_not_know_the_password_is_found_out() {
         assert!(client.prove(b"p", challenge.as_bytes()).is_err(), "{challenge}");
     }
 }
+
+#[test]
+fn optional_extensions_are_signed_and_ignored() {
+    let digest = Digest::Sha256;
+    let log_in = |in_first: &str, in_last: &str| {
+        let bare = format!("n=ann,r=client{in_first}");
+        let first = First::read(digest, format!("n,,{bare}").as_bytes())?;
+        let (server, challenge) = first.challenge(credential(digest, "p"), b"server");
+        let unproved = format!("c=biws,r={}{in_last}", server.nonce);
+        let signed = format!("{bare},{},{unproved}", String::from_utf8_lossy(&challenge));
+        let salted = digest.salted(b"p", b"some salt", 4_096);
+        let signature = digest.hmac(&digest.keys(&salted).stored, &[signed.as_bytes()]);
+        let proof = xor(&digest.hmac(&salted, &[b"Client Key"]), &signature);
+        server.check(format!("{unproved},p={}", text::encode(&proof)).as_bytes()).map(|last| last.user)
+    };
+    assert_eq!(log_in(",x=1,tokenauth=false", ",y=a=b"), Ok("ann".to_owned()));
+    for wrong in [",m=1", ",", ",x", ",=1"] {
+        assert_eq!((log_in(wrong, ""), log_in("", wrong)), (Err(Refused), Err(Refused)), "{wrong}");
+    }
+}
+
+#[test]
+fn the_salts_of_an_unknown_user_look_like_generated_ones() {
+    let salt = |digest| Credential::unknown(b"secret", digest, "nobody", 4_096).salt;
+    assert_eq!(Digest::ALL.map(|digest| salt(digest).len()), [SALT_BYTES; 2]);
+    assert_ne!(salt(Digest::Sha256), salt(Digest::Sha512));
+}
