@@ -10,12 +10,16 @@ use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use crate::log_limit::LogLimit;
+
 /// Equal events within this time are one.
 const FOLD: Duration = Duration::from_secs(10);
 /// Bytes that wait, of each kind. More are counted and forgotten.
 const ROOM: usize = 1 << 20;
 /// Longer names are cut: they come from whoever wants to be let in.
 const TEXT_MAX: usize = 255;
+/// Distinct authentication failures that are logged per minute.
+const WARNINGS_MAX: usize = 30;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Event {
@@ -50,6 +54,7 @@ pub struct Audit {
     waiting: Mutex<Waiting>,
     /// Events for which there was no room.
     forgotten: Counter,
+    warnings: LogLimit,
 }
 
 #[derive(Debug, Default)]
@@ -62,20 +67,25 @@ struct Waiting {
 
 impl Audit {
     pub fn new(forgotten: Counter) -> Self {
-        Self { waiting: Mutex::default(), forgotten }
+        Self { waiting: Mutex::default(), forgotten, warnings: LogLimit::new(WARNINGS_MAX) }
     }
 
     pub fn logged_in(&self, attempt: Attempt<'_>, user: &str) {
-        self.login("login", attempt, user);
+        self.login("login", attempt, user, "");
     }
 
     /// `user`: whom it said it is, if it came to that.
-    pub fn login_refused(&self, attempt: Attempt<'_>, user: Option<&str>) {
-        self.login("login-refused", attempt, user.unwrap_or_default());
+    pub fn login_refused(&self, attempt: Attempt<'_>, user: Option<&str>, reason: &str) {
+        let (user, reason) = (cut(user.unwrap_or_default()), cut(reason));
+        if self.warnings.admits(&reason, Instant::now()) {
+            let Attempt { door, mechanism, from } = attempt;
+            tracing::warn!(listener = door, mechanism, %from, user, reason, "authentication failed");
+        }
+        self.login("login-refused", attempt, &user, &format!(": {reason}"));
     }
 
-    fn login(&self, event: &'static str, Attempt { door, mechanism, from }: Attempt<'_>, user: &str) {
-        let what = format!("{door} by {mechanism}");
+    fn login(&self, event: &'static str, Attempt { door, mechanism, from }: Attempt<'_>, user: &str, detail: &str) {
+        let what = format!("{door} by {mechanism}{detail}");
         self.fold(Event {
             event,
             who: format!("User:{}", cut(user)),

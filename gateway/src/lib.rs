@@ -50,6 +50,7 @@ mod internal_topic;
 mod kafka;
 mod keeper;
 mod load;
+mod log_limit;
 mod login;
 mod memory;
 mod metrics;

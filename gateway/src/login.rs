@@ -8,10 +8,11 @@ use esker_metadata_core::{CredentialRecord, Mechanism as Scram, State};
 use esker_types::units::Interval;
 use esker_wire::scram::{Credential, Digest, First, Keys, Refused, Server};
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use crate::config::{Mechanism, TokensConfig};
 use crate::ids::random;
-use crate::tokens::{self, Bearer, Tokens};
+use crate::tokens::{self, Bearer, TokenError, Tokens};
 
 /// Passwords that are told are checked so many at once: each takes a processor for milliseconds.
 const CHECKS: usize = 4;
@@ -53,6 +54,18 @@ pub enum Step {
     In { who: LoggedIn, answer: Vec<u8> },
 }
 
+/// Why an exchange failed, in words for the client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    #[error(transparent)]
+    Password(#[from] Refused),
+    #[error("authentication failed: the token was rejected; the gateway's log and audit log have the reason")]
+    Token,
+    /// The listener must disconnect without a response: clients retry after that, but not after an authentication error.
+    #[error("the gateway cannot read the identity provider's keys; retry")]
+    Unavailable,
+}
+
 /// One login under way.
 pub struct Exchange {
     passwords: Passwords,
@@ -60,6 +73,7 @@ pub struct Exchange {
     pub mechanism: Mechanism,
     /// Who it says it is, as far as it has said so.
     user: Option<String>,
+    reason: Option<String>,
 }
 
 enum Stage {
@@ -77,7 +91,11 @@ impl Passwords {
     }
 
     pub fn begin(&self, mechanism: Mechanism) -> Exchange {
-        Exchange { passwords: self.clone(), state: Stage::Begun(mechanism), mechanism, user: None }
+        Exchange { passwords: self.clone(), state: Stage::Begun(mechanism), mechanism, user: None, reason: None }
+    }
+
+    pub async fn follow_keys(self, cancel: CancellationToken) {
+        cancel.run_until_cancelled(self.tokens.follow_keys()).await;
     }
 
     /// Whoever is unknown, or disabled, has a credential too: it looks like any other, always the same, and no password fits.
@@ -100,17 +118,20 @@ impl Passwords {
     }
 
     /// Whoever bears a good token needs no row among the users. One that has a password is not to be had without.
-    async fn bearer(&self, message: &[u8]) -> Result<LoggedIn, String> {
-        let (acting, token) = tokens::read(message).ok_or("it is no token of OAUTHBEARER")?;
+    async fn bearer(&self, message: &[u8]) -> Result<LoggedIn, TokenError> {
+        let malformed = || TokenError::Invalid("the OAUTHBEARER message is malformed".to_owned());
+        let (acting, token) = tokens::read(message).ok_or_else(malformed)?;
         let Bearer { name, lasts } = self.tokens.check(token).await?;
         if !acting.is_empty() && acting != name {
-            return Err(format!("it is {name:?} and wants to be {acting:?}"));
+            return Err(TokenError::Invalid(format!(
+                "the token is for {name:?}, but the authorization id is {acting:?}"
+            )));
         }
         let taken = self.view.read(|state| {
             state.user(&name).is_some_and(|user| user.disabled) || state.credentials(&name).next().is_some()
         });
         match taken {
-            true => Err(format!("user {name:?} is kept out, or has a password")),
+            true => Err(TokenError::Invalid(format!("user {name:?} is disabled, deleted or has a password"))),
             false => Ok(LoggedIn { user: name, generation: None, lasts: Some(lasts) }),
         }
     }
@@ -138,8 +159,13 @@ impl Exchange {
         self.user.as_deref()
     }
 
+    /// Why it failed, for the log and the audit.
+    pub fn reason(&self) -> &str {
+        self.reason.as_deref().unwrap_or("wrong password, or unknown or disabled user")
+    }
+
     /// After a refusal, which takes its time, the exchange is over.
-    pub async fn next(&mut self, token: &[u8]) -> Result<Step, Refused> {
+    pub async fn next(&mut self, token: &[u8]) -> Result<Step, Failure> {
         let step = self.step(token).await;
         if step.is_err() {
             tokio::time::sleep(REFUSAL_PAUSE).await;
@@ -147,7 +173,7 @@ impl Exchange {
         step
     }
 
-    async fn step(&mut self, token: &[u8]) -> Result<Step, Refused> {
+    async fn step(&mut self, token: &[u8]) -> Result<Step, Failure> {
         let digest = match std::mem::replace(&mut self.state, Stage::Over) {
             Stage::Begun(Mechanism::Plain) => {
                 self.user =
@@ -157,8 +183,12 @@ impl Exchange {
             Stage::Begun(Mechanism::Oauthbearer) => {
                 return Ok(match self.passwords.bearer(token).await {
                     Ok(who) => Step::In { who, answer: Vec::new() },
-                    Err(reason) => {
-                        tracing::debug!(reason, "a token is refused");
+                    Err(TokenError::Unverifiable(reason)) => {
+                        self.reason = Some(reason);
+                        return Err(Failure::Unavailable);
+                    }
+                    Err(TokenError::Invalid(reason)) => {
+                        self.reason = Some(reason);
                         self.state = Stage::Told;
                         Step::Challenge(tokens::REFUSAL.to_vec())
                     }
@@ -170,7 +200,8 @@ impl Exchange {
                 let last = server.check(token)?;
                 return Ok(Step::In { who: self.passwords.logged_in(last.user)?, answer: last.answer });
             }
-            Stage::Told | Stage::Over => return Err(Refused),
+            Stage::Told => return Err(Failure::Token),
+            Stage::Over => return Err(Refused.into()),
         };
         let first = First::read(digest, token)?;
         self.user = Some(first.user.clone());

@@ -1,193 +1,95 @@
 //! From the subject of a certificate to the name of a user, as Kafka does it: rules that were made for it hold here.
 
-use regex_lite::Regex;
-use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Name};
+use esker_metadata_client::View;
+use esker_metadata_core::State;
+use esker_metadata_core::rights::USER;
+use tokio::time::Instant;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Types that have a word; others stand there by their number, and their value as it is encoded.
-const WORDS: [(&str, &str); 9] = [
-    ("2.5.4.3", "CN"),
-    ("2.5.4.6", "C"),
-    ("2.5.4.7", "L"),
-    ("2.5.4.8", "ST"),
-    ("2.5.4.9", "STREET"),
-    ("2.5.4.10", "O"),
-    ("2.5.4.11", "OU"),
-    ("0.9.2342.19200300.100.1.25", "DC"),
-    ("0.9.2342.19200300.100.1.1", "UID"),
-];
+use super::former::FormerRules;
+use super::rule::Rule;
+use super::subject::rfc2253;
+use crate::log_limit::LogLimit;
+
+/// From this `cluster.version` on principals equal Kafka's.
+const KAFKA_NAMES_VERSION: u32 = 8;
+/// Distinct renamed principals that are logged per minute.
+const WARNINGS_MAX: usize = 1_000;
 
 /// `ssl.principal.mapping.rules`.
-#[derive(Clone, Debug)]
-pub struct Names(Vec<Rule>);
-
-#[derive(Clone, Debug)]
-enum Rule {
-    /// The subject as it is.
-    Subject,
-    Replace {
-        pattern: Regex,
-        by: String,
-        case: Case,
-    },
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Case {
-    Kept,
-    Lower,
-    Upper,
+#[derive(Debug)]
+pub struct Names {
+    rules: Vec<Rule>,
+    former: Option<FormerRules>,
+    warnings: LogLimit,
 }
 
 impl Names {
-    /// # Errors
-    /// A rule is none.
-    pub fn new(rules: &[String]) -> Result<Self, String> {
-        let rules = rules.iter().map(|text| rule(text).map_err(|why| format!("{text:?} {why}")));
-        let mut rules = rules.collect::<Result<Vec<_>, _>>()?;
-        if rules.is_empty() {
-            rules.push(Rule::Subject);
-        }
-        Ok(Self(rules))
-    }
-
-    /// Who shows this certificate. None: no rule has a name for it.
-    pub fn of(&self, certificate: &[u8]) -> Option<String> {
-        let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-        self.name(&subject(parsed.subject()))
-    }
-
-    fn name(&self, subject: &str) -> Option<String> {
-        let named = self.0.iter().find_map(|rule| match rule {
-            Rule::Subject => Some(subject.to_owned()),
-            Rule::Replace { pattern, by, case } => {
-                let whole = pattern.find(subject).is_some_and(|found| found.as_str().len() == subject.len());
-                let name = whole.then(|| pattern.replace(subject, by).into_owned())?;
-                Some(match case {
-                    Case::Kept => name,
-                    Case::Lower => name.to_lowercase(),
-                    Case::Upper => name.to_uppercase(),
-                })
+    /// Each entry is one rule, or several separated by commas.
+    pub fn new(entries: &[String]) -> Result<Self, String> {
+        let mut rules = Vec::new();
+        for entry in entries {
+            let parsed = Rule::parse_list(entry).map_err(|why| format!("{entry:?}: {why}"))?;
+            if parsed.is_empty() {
+                return Err(format!("{entry:?} holds no rule"));
             }
-        });
-        named.filter(|name| !name.is_empty())
-    }
-}
-
-fn rule(text: &str) -> Result<Rule, &'static str> {
-    if text == "DEFAULT" {
-        return Ok(Rule::Subject);
-    }
-    let rest = text.strip_prefix("RULE:").ok_or("is neither DEFAULT nor RULE:pattern/replacement/")?;
-    let mut parts = rest.split('/');
-    let (Some(pattern), Some(by), Some(case), None) = (parts.next(), parts.next(), parts.next(), parts.next()) else {
-        return Err("has not the form RULE:pattern/replacement/");
-    };
-    let case = match case {
-        "" => Case::Kept,
-        "L" => Case::Lower,
-        "U" => Case::Upper,
-        _ => return Err("ends with something else than L or U"),
-    };
-    // The whole subject must fit.
-    let pattern = Regex::new(&format!("^(?:{pattern})$")).map_err(|_| "has a pattern that can't be read")?;
-    Ok(Rule::Replace { pattern, by: braced(by), case })
-}
-
-/// `$1` of Java is `${1}` here: what follows is not part of the number.
-fn braced(replacement: &str) -> String {
-    let (mut out, mut rest) = (String::new(), replacement);
-    while let Some((before, after)) = rest.split_once('$') {
-        out.push_str(before);
-        match after.chars().next().filter(char::is_ascii_digit) {
-            Some(digit) => out.push_str(&format!("${{{digit}}}")),
-            None => out.push_str("$$"),
+            rules.extend(parsed);
         }
-        rest = after.strip_prefix(|c: char| c.is_ascii_digit()).unwrap_or(after);
+        if entries.is_empty() {
+            rules.push(Rule::Default);
+        }
+        Ok(Self { rules, former: FormerRules::new(entries), warnings: LogLimit::new(WARNINGS_MAX) })
     }
-    out + rest
-}
 
-/// As Java's `X500Principal.getName()` writes it: the last part first, and without blanks.
-fn subject(name: &X509Name<'_>) -> String {
-    let mut parts: Vec<String> =
-        name.iter_rdn().map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+")).collect();
-    parts.reverse();
-    parts.join(",")
-}
-
-fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
-    let kind = attribute.attr_type().to_id_string();
-    let word = WORDS.iter().find(|(id, _)| *id == kind).map(|(_, word)| *word);
-    match (word, attribute.as_str()) {
-        (Some(word), Ok(text)) => format!("{word}={}", escaped(text)),
-        _ => {
-            let value = attribute.attr_value();
-            let head = [value.tag().0 as u8, value.data.len().min(127) as u8];
-            let hex: String = head.iter().chain(value.data).map(|byte| format!("{byte:02x}")).collect();
-            format!("{kind}=#{hex}")
+    /// The user that a verified certificate identifies, or why there is none.
+    pub fn of(&self, certificate: &[u8], view: &View) -> Result<String, String> {
+        let (_, parsed) =
+            X509Certificate::from_der(certificate).map_err(|error| format!("malformed certificate: {error}"))?;
+        let subject = rfc2253(parsed.subject().as_raw()).ok_or("the certificate's subject is malformed")?;
+        let name = self.map(&subject);
+        let former = self.former.as_ref().and_then(|rules| rules.name(parsed.subject()));
+        let name = match former.filter(|former| Some(former) != name.as_ref()) {
+            Some(former) => view.read(|state| self.renamed(state, former, name))?,
+            None => name,
+        };
+        let name = name.ok_or_else(|| format!("no principal rule matches the certificate's subject {subject}"))?;
+        match view.read(|state| state.user(&name).is_some_and(|user| user.disabled)) {
+            true => Err(format!("the certificate's user {name} is disabled or deleted")),
+            false => Ok(name),
         }
     }
-}
 
-fn escaped(text: &str) -> String {
-    let last = text.chars().count().saturating_sub(1);
-    let mut out = String::with_capacity(text.len());
-    for (at, c) in text.chars().enumerate() {
-        let at_edge = (c == ' ' && (at == 0 || at == last)) || (c == '#' && at == 0);
-        if at_edge || matches!(c, ',' | '+' | '"' | '\\' | '<' | '>' | ';') {
-            out.push('\\');
+    pub(super) fn map(&self, subject: &str) -> Option<String> {
+        self.rules.iter().find_map(|rule| rule.apply(subject)).filter(|name| !name.is_empty())
+    }
+
+    /// Chooses between two different principals of one certificate.
+    fn renamed(&self, state: &State, former: String, name: Option<String>) -> Result<Option<String>, String> {
+        let (warns, new) = (self.warnings.admits(&former, Instant::now()), name.as_deref().unwrap_or_default());
+        if state.cluster().is_none_or(|cluster| cluster.version < KAFKA_NAMES_VERSION) {
+            if warns {
+                tracing::warn!(
+                    old = %former.escape_debug(),
+                    new = %new.escape_debug(),
+                    "certificate principal changes at `esker cluster finalize`: copy its ACLs, quotas and user first"
+                );
+            }
+            return Ok(Some(former));
         }
-        out.push(c);
-    }
-    out
-}
-
-#[cfg(test)]
-mod tests {
-    use rcgen::{CertificateParams, DnType, DnValue, KeyPair};
-
-    use super::*;
-
-    fn names(rules: &[&str]) -> Names {
-        Names::new(&rules.iter().map(ToString::to_string).collect::<Vec<_>>()).expect("rules")
-    }
-
-    #[test]
-    fn subjects_are_written_as_java_does() {
-        let mut params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
-        params.distinguished_name = rcgen::DistinguishedName::new();
-        params.distinguished_name.push(DnType::CountryName, DnValue::Utf8String("DE".to_owned()));
-        params.distinguished_name.push(DnType::OrganizationName, DnValue::Utf8String("Ann, Bob & Co ".to_owned()));
-        params.distinguished_name.push(DnType::CommonName, DnValue::Utf8String("#billing".to_owned()));
-        let key = KeyPair::generate().expect("a key");
-        let certificate = params.self_signed(&key).expect("a certificate");
-        let name = names(&[]).of(certificate.der()).expect("a name");
-        assert_eq!(name, r"CN=\#billing,O=Ann\, Bob & Co\ ,C=DE");
-        assert_eq!(
-            names(&["RULE:^CN=.*?,O=(.*),C=(.*)$/$2 $1/L"]).of(certificate.der()).as_deref(),
-            Some(r"de ann\, bob & co\ ")
-        );
-        assert_eq!(names(&[]).of(b"nonsense"), None);
-    }
-
-    /// The examples of Kafka's documentation.
-    #[test]
-    fn the_first_rule_that_fits_gives_the_name() {
-        let all = names(&[
-            "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/",
-            "RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L",
-            "RULE:^.*[Cc][Nn]=([a-zA-Z0-9.]*).*$/$1/L",
-            "DEFAULT",
-        ]);
-        let name = |subject: &str| all.name(subject).expect("DEFAULT is there");
-        assert_eq!(name("CN=serviceuser,OU=ServiceUsers,O=Unknown,L=Unknown,ST=Unknown,C=Unknown"), "serviceuser");
-        assert_eq!(name("CN=adminUser,OU=Admin,O=Unknown,L=Unknown,ST=Unknown,C=Unknown"), "adminuser@admin");
-        assert_eq!(name("OU=x,CN=Ann.B"), "ann.b");
-        assert_eq!(name("O=none"), "O=none");
-        assert_eq!(names(&["RULE:CN=a/b/"]).name("CN=ab"), None, "all of it must fit");
-        assert_eq!(names(&["RULE:CN=(.)(.)/$2$1$/U"]).name("CN=ab").as_deref(), Some("BA$"));
-        for wrong in ["CN=a", "RULE:a", "RULE:a/b", "RULE:a/b/X", "RULE:(/b/", "RULE:a/b/L/"] {
-            assert!(Names::new(&[wrong.to_owned()]).is_err(), "{wrong}");
+        // A new name must not lift a revocation or a tenant's limits.
+        let is_restricted = state.user(&former).is_some_and(|user| user.disabled || !user.tenant.is_empty());
+        if is_restricted && name.is_some() && state.user(new).is_none() {
+            return Err(format!(
+                "user {former} is disabled or in a tenant, but this certificate's principal is now {new}"
+            ));
         }
+        if warns && state.acls().any(|acl| acl.principal.strip_prefix(USER) == Some(&former)) {
+            tracing::warn!(
+                old = %former.escape_debug(),
+                new = %new.escape_debug(),
+                "ACLs name a certificate's former principal and no longer apply to it: move them to the new principal"
+            );
+        }
+        Ok(name)
     }
 }

@@ -9,15 +9,23 @@ pub struct TokensConfig {
     pub keys: String,
     /// The `iss` that tokens must have.
     pub issuer: String,
-    /// The `aud` that tokens must have, or have among others.
+    /// The value that a token's audience claim must be or contain.
     pub audience: String,
+    /// The claim that holds the audience. Default: `aud`. Use `client_id` for Amazon Cognito's access tokens.
+    pub audience_claim: String,
     /// The claim that is the user's name.
     pub name_claim: String,
 }
 
 impl Default for TokensConfig {
     fn default() -> Self {
-        Self { keys: String::new(), issuer: String::new(), audience: String::new(), name_claim: "sub".to_owned() }
+        Self {
+            keys: String::new(),
+            issuer: String::new(),
+            audience: String::new(),
+            audience_claim: "aud".to_owned(),
+            name_claim: "sub".to_owned(),
+        }
     }
 }
 
@@ -34,7 +42,12 @@ impl TokensConfig {
         {
             return Err(format!("tokens.keys must be a file or begin with https://, it is {:?}", self.keys));
         }
-        let needed = [("issuer", &self.issuer), ("audience", &self.audience), ("name-claim", &self.name_claim)];
+        let needed = [
+            ("issuer", &self.issuer),
+            ("audience", &self.audience),
+            ("audience-claim", &self.audience_claim),
+            ("name-claim", &self.name_claim),
+        ];
         match needed.into_iter().find(|(_, value)| self.are_taken() && value.is_empty()) {
             Some((key, _)) => Err(format!("tokens.{key} must be set where tokens.keys is")),
             None => Ok(()),

@@ -2,6 +2,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use esker_metadata_client::View;
 use esker_net::TlsConfig;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
@@ -63,16 +64,19 @@ impl ClientCertificates {
         builder.build().map(Some).map_err(|error| format!("client-ca: {error}"))
     }
 
-    /// None: it says nothing about whoever shows it here.
-    pub fn who(&self, chain: &[CertificateDer<'_>]) -> Option<Shown> {
+    /// The error says why the certificate identifies no user.
+    pub fn who(&self, chain: &[CertificateDer<'_>], view: &View) -> Result<Shown, String> {
         if let Some(name) = self.cluster.as_ref().and_then(|cluster| cluster.admin(chain)) {
-            return Some(Shown::Admin(name));
+            return Ok(Shown::Admin(name));
         }
-        let (leaf, others) = chain.split_first()?;
+        let (leaf, others) = chain.split_first().ok_or("the client sent no certificate")?;
         // TLS does not say which authority it was.
         let known = self.authorities.load();
-        known.as_ref().as_ref()?.verifier.verify_client_cert(leaf, others, UnixTime::now()).ok()?;
-        self.names.of(leaf).map(Shown::User)
+        let verifies = |known: &Authorities| known.verifier.verify_client_cert(leaf, others, UnixTime::now()).is_ok();
+        if !known.as_ref().as_ref().is_some_and(verifies) {
+            return Err("the certificate is not an admin certificate, and no CA in quic.client-ca issued it".to_owned());
+        }
+        self.names.of(leaf, view).map(Shown::User)
     }
 }
 

@@ -18,6 +18,7 @@ use super::welcome::{Welcomed, expired, welcome};
 use super::{produce, read};
 use crate::admin::Caller;
 use crate::auth::Principal;
+use crate::certificates;
 use crate::config::BATCH_BYTES_MAX;
 use crate::gateway::{Allowance, Gateway};
 use crate::groups::Groups;
@@ -121,6 +122,11 @@ async fn handshake(door: &Door, incoming: quinn::Incoming, lane: &Lane) -> Optio
         Ok(Ok(connection)) => Some(connection),
         Ok(Err(error)) => {
             tracing::debug!(%from, %error, "handshake failed");
+            if let quinn::ConnectionError::TransportError(error) = error
+                && let Some(reason) = certificates::rejection(&error.reason)
+            {
+                door.gateway.certificate_rejected("quic", from, &reason);
+            }
             None
         }
         Err(_) => {

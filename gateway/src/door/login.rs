@@ -11,7 +11,7 @@ use crate::audit::Attempt;
 use crate::auth::Principal;
 use crate::config::Mechanism;
 use crate::gateway::Gateway;
-use crate::login::{Exchange, LoggedIn, Step};
+use crate::login::{Exchange, Failure, LoggedIn, Step};
 
 /// Tokens of identity providers that list many groups are long.
 pub const REQUEST_MAX: u32 = 64 << 10;
@@ -25,7 +25,8 @@ pub struct Login<'a> {
 
 /// What follows from a request.
 pub struct Answered {
-    pub frame: Frame,
+    /// None: disconnect without a response, so that the client retries.
+    pub frame: Option<Frame>,
     /// Of a refusal: why.
     pub outcome: Result<Option<LoggedIn>, String>,
 }
@@ -39,7 +40,7 @@ impl<'a> Login<'a> {
     pub async fn next(&mut self, frame: &Frame, same: Option<&Principal>) -> Answered {
         let refused = |reason: String| {
             let refusal = ErrorInfo::new(ErrorCode::NotAuthorized, &reason);
-            Answered { frame: frame.error_answer(&refusal), outcome: Err(reason) }
+            Answered { frame: Some(frame.error_answer(&refusal)), outcome: Err(reason) }
         };
         let request: Request = match frame.decode_control() {
             Ok(request) => request,
@@ -60,20 +61,26 @@ impl<'a> Login<'a> {
         match exchange.next(&request.token).await {
             Ok(Step::Challenge(token)) => {
                 self.under_way = Some(exchange);
-                Answered { frame: frame.answer(&LoginAnswer { token, done: false, lifetime_ms: 0 }), outcome: Ok(None) }
+                Answered {
+                    frame: Some(frame.answer(&LoginAnswer { token, done: false, lifetime_ms: 0 })),
+                    outcome: Ok(None),
+                }
             }
             Ok(Step::In { who, answer }) if is_same(&who) => {
                 self.gateway.audit.logged_in(attempt, &who.user);
                 let lifetime = who.lifetime(self.gateway.config.quic.login_lifetime).unwrap_or_default();
                 let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
                 let answer = LoginAnswer { token: answer, done: true, lifetime_ms };
-                Answered { frame: frame.answer(&answer), outcome: Ok(Some(who)) }
+                Answered { frame: Some(frame.answer(&answer)), outcome: Ok(Some(who)) }
             }
             Ok(Step::In { .. }) => refused("the connection is another user's".to_owned()),
             Err(why) => {
                 self.gateway.metrics.logins_refused.inc();
-                self.gateway.audit.login_refused(attempt, exchange.user());
-                refused(why.to_string())
+                self.gateway.audit.login_refused(attempt, exchange.user(), exchange.reason());
+                match why {
+                    Failure::Unavailable => Answered { frame: None, outcome: Err(why.to_string()) },
+                    _ => refused(why.to_string()),
+                }
             }
         }
     }
@@ -94,6 +101,7 @@ pub async fn log_in(
                 return Err("this gateway wants a login first".to_owned());
             }
             let Answered { frame, outcome } = login.next(&frame, None).await;
+            let Some(frame) = frame else { return Err(Failure::Unavailable.to_string()) };
             let written = writer.write(&frame).await.map_err(|error| error.to_string());
             if let Some(who) = outcome? {
                 return written.map(|()| who);

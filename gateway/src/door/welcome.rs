@@ -105,7 +105,8 @@ async fn listen(
                     Ok(Some(who)) => _ = until.send_replace(end(&gateway, &who)),
                     Err(_) => _ = until.send_replace(Some(Instant::now())),
                 }
-                answered.frame
+                let Some(frame) = answered.frame else { return };
+                frame
             }
             _ => unknown_opcode(&frame),
         };
@@ -121,7 +122,8 @@ fn end(gateway: &Gateway, who: &crate::login::LoggedIn) -> Option<Instant> {
 
 fn certified(door: &Door, connection: &quinn::Connection) -> Option<Shown> {
     let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
-    door.certificates.who(&chain)
+    let shown = door.certificates.who(&chain, &door.gateway.view);
+    shown.inspect_err(|reason| door.gateway.certificate_rejected("quic", connection.remote_address(), reason)).ok()
 }
 
 /// Who the client is: nobody, by its certificate, or by its login; and until when.

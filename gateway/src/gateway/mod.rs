@@ -6,6 +6,7 @@ mod find;
 mod propose;
 mod standing;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use esker_bookie_client::BookieClient;
@@ -21,7 +22,7 @@ pub use self::allowance::Allowance;
 pub use self::find::{addresses, owner_hint, unknown_topic};
 pub use self::standing::Standing;
 use crate::asks::Asks;
-use crate::audit::Audit;
+use crate::audit::{Attempt, Audit};
 use crate::auth::{Principal, Resource};
 use crate::bucket::Bucket;
 use crate::clock::{Ages, Clock};
@@ -171,6 +172,12 @@ impl Gateway {
             }
             Rights::All | Rights::Auto => true,
         }
+    }
+
+    /// Counts, audits and logs a client certificate that did not authenticate.
+    pub fn certificate_rejected(&self, listener: &str, from: SocketAddr, reason: &str) {
+        self.metrics.logins_refused.inc();
+        self.audit.login_refused(Attempt { door: listener, mechanism: "certificate", from: from.ip() }, None, reason);
     }
 
     /// Ends when the client's login does.

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::connection;
-use crate::certificates::Names;
+use crate::certificates::{self, Names};
 use crate::config::ListenerConfig;
 use crate::gateway::Gateway;
 use crate::groups::Groups;
@@ -231,14 +231,18 @@ async fn serve(door: &Arc<KafkaDoor>, stream: TcpStream, from: SocketAddr) {
             match accepted {
                 Ok(Ok(stream)) => {
                     let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                    let certified = shown.map(|leaf| door.listener.names.of(leaf));
-                    if certified == Some(None) {
-                        return tracing::debug!(%from, "no rule has a name for a Kafka client's certificate");
-                    }
+                    let certified = match shown.map(|leaf| door.listener.names.of(leaf, &door.gateway.view)).transpose()
+                    {
+                        Ok(certified) => certified,
+                        Err(reason) => return door.gateway.certificate_rejected(&door.listener.name, from, &reason),
+                    };
                     let (read, write) = tokio::io::split(stream);
-                    connection::serve(door, (from, certified.flatten(), stranger), read, write).await;
+                    connection::serve(door, (from, certified, stranger), read, write).await;
                 }
-                Ok(Err(error)) => tracing::debug!(%from, %error, "TLS handshake of a Kafka client failed"),
+                Ok(Err(error)) => match certificates::rejection(&error.to_string()) {
+                    Some(reason) => door.gateway.certificate_rejected(&door.listener.name, from, &reason),
+                    None => tracing::debug!(%from, %error, "TLS handshake of a Kafka client failed"),
+                },
                 Err(_) => tracing::debug!(%from, "TLS handshake of a Kafka client took too long"),
             }
         }

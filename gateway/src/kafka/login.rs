@@ -19,7 +19,7 @@ use super::session::Session;
 use crate::audit::Attempt;
 use crate::auth::Principal;
 use crate::config::Mechanism;
-use crate::login::{Exchange, LoggedIn, Step};
+use crate::login::{Exchange, Failure, LoggedIn, Step};
 
 /// The largest request before a login.
 const REQUEST_MAX: usize = 64 << 10;
@@ -106,7 +106,7 @@ where
             }
             (Some(Request::SaslHandshake(r)), Stage::Open) => {
                 let (response, agreed) = agree(door, &r);
-                let refused = agreed.is_none().then_some(Err(Refused));
+                let refused = agreed.is_none().then_some(Err(Failure::from(Refused)));
                 if let Some(exchange) = agreed {
                     stage = if header.version == 0 { Stage::Raw(exchange) } else { Stage::Requests(exchange) };
                 }
@@ -116,6 +116,7 @@ where
                 let step = exchange.next(&r.auth_bytes).await;
                 let (response, outcome) = match answer(door, from, exchange, step) {
                     Ok((token, who)) => (accepted(door, token, who.as_ref()), who.map(Ok)),
+                    Err(Failure::Unavailable) => return Ok(None),
                     Err(refused) => (refusal(refused), Some(Err(refused))),
                 };
                 (Response::SaslAuthenticate(response), header.version, outcome)
@@ -161,8 +162,8 @@ fn answer(
     door: &KafkaDoor,
     from: SocketAddr,
     exchange: &Exchange,
-    step: Result<Step, Refused>,
-) -> Result<(Vec<u8>, Option<LoggedIn>), Refused> {
+    step: Result<Step, Failure>,
+) -> Result<(Vec<u8>, Option<LoggedIn>), Failure> {
     let attempt = Attempt { door: &door.listener.name, mechanism: exchange.mechanism.name(), from: from.ip() };
     match step {
         Ok(Step::Challenge(token)) => Ok((token, None)),
@@ -172,13 +173,13 @@ fn answer(
         }
         Err(refused) => {
             door.gateway.metrics.logins_refused.inc();
-            door.gateway.audit.login_refused(attempt, exchange.user());
+            door.gateway.audit.login_refused(attempt, exchange.user(), exchange.reason());
             Err(refused)
         }
     }
 }
 
-fn refusal(refused: Refused) -> sasl_authenticate::Response {
+fn refusal(refused: Failure) -> sasl_authenticate::Response {
     sasl_authenticate::Response {
         error_code: code::SASL_AUTHENTICATION_FAILED,
         error_message: Some(refused.to_string()),
@@ -248,7 +249,8 @@ async fn authenticate_again(session: &Session, mut exchange: Exchange, token: &[
     let answered = answer(door, session.principal.from, &exchange, step);
     // Whoever it is now, what the connection does was begun by somebody else.
     let same = |who: &LoggedIn| session.principal.is_user(&who.user, who.generation);
-    match answered.and_then(|(token, who)| if who.as_ref().is_none_or(same) { Ok((token, who)) } else { Err(Refused) })
+    match answered
+        .and_then(|(token, who)| if who.as_ref().is_none_or(same) { Ok((token, who)) } else { Err(Refused.into()) })
     {
         Ok((token, None)) => {
             *session.login_again.lock() = Some(exchange);
@@ -259,6 +261,9 @@ async fn authenticate_again(session: &Session, mut exchange: Exchange, token: &[
             accepted(door, token, Some(&who))
         }
         Err(refused) => {
+            if refused == Failure::Unavailable {
+                session.end();
+            }
             *session.login_until.lock() = Some(Instant::now());
             refusal(refused)
         }

@@ -195,6 +195,7 @@ impl Parts {
             cancel: keeping,
         };
         tasks.spawn(keeper.run(id, session));
+        tasks.spawn(gateway.passwords.clone().follow_keys(cancel.clone()));
         tasks.spawn(rights::watch(gateway.clone(), cancel.clone()));
         tasks.spawn(reborn::watch(gateway.view.clone(), gateway.fault.clone(), cancel.clone()));
         tasks.spawn(conditions::watch(gateway.clone(), cancel.clone()));

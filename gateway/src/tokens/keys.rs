@@ -9,9 +9,12 @@ use jsonwebtoken::{Algorithm, DecodingKey};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// Least time between two looks: whoever sends unknown keys must not make us ask all the time.
+use super::TokenError;
+
+/// Minimum time between two fetches for an unknown key, which any client can trigger. Also the longest retry backoff.
 const PAUSE: Duration = Duration::from_secs(10);
-/// Keys that were taken back are forgotten after this time.
+const FIRST_RETRY: Duration = Duration::from_millis(250);
+/// Refresh interval: a revoked key is accepted for at most this long.
 const AGE_MAX: Duration = Duration::from_secs(300);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const BYTES_MAX: usize = 1 << 20;
@@ -20,39 +23,61 @@ pub struct Keys {
     /// A file, or an address.
     from: String,
     known: ArcSwap<JwkSet>,
-    looked: Mutex<Option<Instant>>,
+    /// Held during a fetch, so that concurrent logins share it.
+    fetches: Mutex<Fetches>,
+}
+
+struct Fetches {
+    for_unknown_key: Option<Instant>,
+    /// Why the last one failed.
+    failure: Option<String>,
 }
 
 impl Keys {
     pub fn new(from: &str) -> Self {
+        let fetches = Fetches { for_unknown_key: None, failure: Some("not fetched yet".to_owned()) };
         Self {
             from: from.to_owned(),
             known: ArcSwap::from_pointee(JwkSet { keys: Vec::new() }),
-            looked: Mutex::default(),
+            fetches: Mutex::new(fetches),
+        }
+    }
+
+    /// Fetches now, and then periodically. Never returns.
+    pub async fn follow(&self) {
+        let mut backoff = FIRST_RETRY;
+        loop {
+            let is_fetched = self.refresh(&mut *self.fetches.lock().await).await;
+            tokio::time::sleep(if is_fetched { AGE_MAX } else { backoff }).await;
+            backoff = if is_fetched { FIRST_RETRY } else { PAUSE.min(backoff * 2) };
         }
     }
 
     /// The key with this id; without one the only key that fits.
-    pub async fn find(&self, id: Option<&str>, algorithm: Algorithm) -> Result<Jwk, String> {
-        let missing = || format!("{} has no key {id:?} for {algorithm:?}", self.from);
-        let found = find(&self.known.load(), id, algorithm);
-        let mut looked = match found.is_some() {
-            // Others may be looking: what is known will do.
-            true => match self.looked.try_lock() {
-                Ok(looked) if looked.is_none_or(|at| at.elapsed() >= AGE_MAX) => looked,
-                _ => return found.ok_or_else(missing),
-            },
-            false => self.looked.lock().await,
-        };
-        if looked.is_none_or(|at| at.elapsed() >= PAUSE) {
-            *looked = Some(Instant::now());
-            match read(&self.from).await {
-                Ok(keys) => self.known.store(Arc::new(keys)),
-                // The last good ones hold.
-                Err(reason) => tracing::warn!(from = self.from, reason, "keys for tokens can't be read"),
-            }
+    pub async fn find(&self, id: Option<&str>, algorithm: Algorithm) -> Result<Jwk, TokenError> {
+        let known = || find(&self.known.load(), id, algorithm);
+        if let Some(key) = known() {
+            return Ok(key);
         }
-        find(&self.known.load(), id, algorithm).ok_or_else(missing)
+        let mut fetches = self.fetches.lock().await;
+        if known().is_none() && fetches.for_unknown_key.is_none_or(|at| at.elapsed() >= PAUSE) {
+            fetches.for_unknown_key = Some(Instant::now());
+            self.refresh(&mut fetches).await;
+        }
+        known().ok_or_else(|| match &fetches.failure {
+            Some(why) => TokenError::Unverifiable(format!("cannot read tokens.keys: {why}")),
+            None => TokenError::Invalid(format!("tokens.keys has no {algorithm:?} key with id {:?}", id.unwrap_or(""))),
+        })
+    }
+
+    /// After a failure the previous keys stay in use.
+    async fn refresh(&self, fetches: &mut Fetches) -> bool {
+        let failure = read(&self.from).await.map(|keys| self.known.store(Arc::new(keys))).err();
+        if let Some(reason) = failure.as_deref().filter(|_| failure != fetches.failure) {
+            tracing::warn!(from = self.from, reason, "cannot read the JWKS at tokens.keys; retrying");
+        }
+        fetches.failure = failure;
+        fetches.failure.is_none()
     }
 }
 

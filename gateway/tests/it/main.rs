@@ -34,6 +34,7 @@ mod native_rights;
 mod native_tenants;
 mod objects;
 mod produce;
+mod tokens;
 mod transactions;
 mod usage;
 mod world;
