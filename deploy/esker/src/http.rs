@@ -74,7 +74,7 @@ impl Door {
         let runtime = runtime.context("can't start the HTTP door")?;
         let serve = async move {
             let listener = tokio::net::TcpListener::from_std(listener)?;
-            axum::serve(listener, app).await
+            axum::serve(listener, app.into_make_service_with_connect_info::<SocketAddr>()).await
         };
         let thread = std::thread::Builder::new().name("http".to_owned());
         let answering = thread.spawn(move || {

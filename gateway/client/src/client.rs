@@ -1,8 +1,9 @@
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use esker_types::BootId;
+use esker_types::{BootId, Hello, Role};
 
 use crate::cluster::Cluster;
 use crate::config::ClientConfig;
@@ -23,7 +24,7 @@ impl Client {
     /// # Errors
     /// [`Error::Certificate`] names the CA file to pass, [`Error::Unreachable`] tells what each server said.
     pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
-        Self::with(config, None).await
+        Self::with(config, None, None).await
     }
 
     /// The same as a user, for clusters that want a login. To others it makes no difference.
@@ -39,13 +40,32 @@ impl Client {
     /// # Errors
     /// [`Error::Refused`] with [`ErrorCode::NotAuthorized`](crate::ErrorCode::NotAuthorized) if that does not do.
     pub async fn connect_by(config: ClientConfig, identity: Identity) -> Result<Self, Error> {
-        Self::with(config, Some(identity)).await
+        Self::with(config, Some(identity), None).await
     }
 
-    async fn with(config: ClientConfig, identity: Option<Identity>) -> Result<Self, Error> {
+    /// For a gateway's console: connects on behalf of a user at `address`. Only a gateway can issue the `proof`.
+    #[doc(hidden)]
+    pub async fn connect_forwarded(
+        config: ClientConfig,
+        identity: Option<Identity>,
+        address: IpAddr,
+        proof: Vec<u8>,
+    ) -> Result<Self, Error> {
+        Self::with(config, identity, Some((address, proof))).await
+    }
+
+    async fn with(
+        config: ClientConfig,
+        identity: Option<Identity>,
+        forwarded: Option<(IpAddr, Vec<u8>)>,
+    ) -> Result<Self, Error> {
         config.validate()?;
         let tls = tls::config(&config.trust, identity.as_ref())?;
-        let pool = Pool::new((config, identity), tls, BootId::from_random(random_bytes()));
+        let mut hello = Hello::new(Role::Client, None, &config.name, BootId::from_random(random_bytes()));
+        if let Some((address, proof)) = forwarded {
+            (hello.forwarded_for, hello.forwarded_proof) = (address.to_string(), proof);
+        }
+        let pool = Pool::new((config, identity), tls, hello);
         let cluster = Arc::new(Cluster::new(pool));
         cluster.first_contact().await?;
         Ok(Self { cluster })

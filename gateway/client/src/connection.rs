@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use esker_types::hello::Hello;
-use esker_types::{BootId, Frame, Role, opcode};
+use esker_types::{Frame, Role, opcode};
 use esker_wire::native::{ACK_DELAY, PACKETS_PER_ACK};
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{
@@ -45,10 +45,10 @@ impl Connection {
         server: &str,
         (config, identity): (&ClientConfig, Option<&Identity>),
         tls: Arc<QuicClientConfig>,
-        boot: BootId,
+        hello: &Hello,
     ) -> Result<Self, Error> {
         let limit = config.connect_timeout;
-        match tokio::time::timeout(limit, Self::open_unbounded(server, (config, identity), tls, boot)).await {
+        match tokio::time::timeout(limit, Self::open_unbounded(server, (config, identity), tls, hello)).await {
             Ok(result) => result,
             Err(_) => Err(Error::Unreachable(format!("{server}: no answer within {limit:?}"))),
         }
@@ -58,7 +58,7 @@ impl Connection {
         server: &str,
         (config, identity): (&ClientConfig, Option<&Identity>),
         tls: Arc<QuicClientConfig>,
-        boot: BootId,
+        hello: &Hello,
     ) -> Result<Self, Error> {
         let unreachable = |why: String| Error::Unreachable(format!("{server}: {why}"));
         let host = host_of(server)?;
@@ -70,7 +70,7 @@ impl Connection {
             quic_config.transport_config(Arc::new(transport(config)));
             let connecting = endpoint.connect_with(quic_config, address, host);
             match connecting.map_err(|e| unreachable(e.to_string()))?.await {
-                Ok(quic) => return Self::greet(server, quic, endpoint, (config, identity), boot).await,
+                Ok(quic) => return Self::greet(server, quic, endpoint, identity, hello).await,
                 Err(failure) => {
                     last = tls::certificate_error(server, &config.trust, &failure)
                         .unwrap_or_else(|| unreachable(failure.to_string()));
@@ -84,15 +84,14 @@ impl Connection {
         server: &str,
         quic: quinn::Connection,
         endpoint: Endpoint,
-        (config, identity): (&ClientConfig, Option<&Identity>),
-        boot: BootId,
+        identity: Option<&Identity>,
+        hello: &Hello,
     ) -> Result<Self, Error> {
         let protocol = |reason: String| Error::Protocol { server: server.to_owned(), reason };
         let lost = |reason: String| Error::Unreachable(format!("{server}: {reason}"));
         let (mut send, receive) = quic.open_bi().await.map_err(|e| lost(e.to_string()))?;
         let mut receive = FrameReader::new(receive);
-        let hello = Hello::new(Role::Client, None, &config.name, boot);
-        let frame = Frame::new(opcode::HELLO, 1, &hello);
+        let frame = Frame::new(opcode::HELLO, 1, hello);
         write_frame(&mut send, &frame).await.map_err(|e| lost(e.to_string()))?;
         let answer = receive.next().await.map_err(|e| lost(e.to_string()))?;
         let answer = answer.ok_or_else(|| lost("closed during the hello".to_owned()))?;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use esker_types::BootId;
+use esker_types::Hello;
 use parking_lot::Mutex;
 use quinn::crypto::rustls::QuicClientConfig;
 use tokio::sync::Mutex as AsyncMutex;
@@ -23,7 +23,7 @@ pub(crate) struct Pool {
     pub(crate) config: ClientConfig,
     identity: Option<Identity>,
     tls: Arc<QuicClientConfig>,
-    boot: BootId,
+    hello: Hello,
     servers: Mutex<HashMap<String, Arc<[Slot]>>>,
 }
 
@@ -49,9 +49,9 @@ impl Pool {
     pub(crate) fn new(
         (config, identity): (ClientConfig, Option<Identity>),
         tls: Arc<QuicClientConfig>,
-        boot: BootId,
+        hello: Hello,
     ) -> Self {
-        Self { config, identity, tls, boot, servers: Mutex::new(HashMap::new()) }
+        Self { config, identity, tls, hello, servers: Mutex::new(HashMap::new()) }
     }
 
     /// A live connection to `server`. Equal `lane`s share one, different lanes are spread over several.
@@ -66,7 +66,7 @@ impl Pool {
         if let Some((_, error)) = current.failed.as_ref().filter(|(at, _)| at.elapsed() < FAILURE_REMEMBERED) {
             return Err(error.clone());
         }
-        match Connection::open(server, (&self.config, self.identity.as_ref()), self.tls.clone(), self.boot).await {
+        match Connection::open(server, (&self.config, self.identity.as_ref()), self.tls.clone(), &self.hello).await {
             Ok(connection) => {
                 let connection = Arc::new(connection);
                 *current = Current { connection: Some(connection.clone()), failed: None };

@@ -1,16 +1,18 @@
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use esker_client::{ClientConfig, Identity};
 use tower_service::Service;
 
-use crate::caller::Callers;
+use crate::caller::{AddressProver, Callers};
 use crate::form::Form;
+use crate::public_url::PublicUrl;
 use crate::trouble::{ENDED, Trouble};
 use crate::{api, guard, pages};
 
@@ -29,6 +31,7 @@ pub struct Console {
     routes: Router,
     /// Reached from this machine alone, so that what is said needs no secrecy.
     is_local: bool,
+    public_url: Option<PublicUrl>,
 }
 
 impl Console {
@@ -36,12 +39,34 @@ impl Console {
     ///
     /// # Errors
     /// See [`NoRandomness`].
-    pub fn new(mut cluster: ClientConfig, identity: Option<Identity>, is_local: bool) -> Result<Self, NoRandomness> {
+    pub fn new(cluster: ClientConfig, identity: Option<Identity>, is_local: bool) -> Result<Self, NoRandomness> {
+        Self::with(cluster, identity, is_local, None)
+    }
+
+    /// A console in a gateway's process. It passes on each user's address, which requests must carry as [`ConnectInfo`].
+    ///
+    /// # Errors
+    /// See [`NoRandomness`].
+    pub fn in_gateway(
+        cluster: ClientConfig,
+        is_local: bool,
+        prover: AddressProver,
+        public_url: Option<PublicUrl>,
+    ) -> Result<Self, NoRandomness> {
+        Ok(Self { public_url, ..Self::with(cluster, None, is_local, Some(prover))? })
+    }
+
+    fn with(
+        mut cluster: ClientConfig,
+        identity: Option<Identity>,
+        is_local: bool,
+        prover: Option<AddressProver>,
+    ) -> Result<Self, NoRandomness> {
         cluster.connections_per_gateway = 1;
         cluster.call_timeout = Duration::from_secs(10);
-        let callers = Arc::new(Callers::new(cluster, identity).ok_or(NoRandomness)?);
+        let callers = Arc::new(Callers::new(cluster, identity, prover).ok_or(NoRandomness)?);
         let routes = pages::routes().merge(api::routes()).with_state(callers.clone());
-        Ok(Self { callers, routes, is_local })
+        Ok(Self { callers, routes, is_local, public_url: None })
     }
 
     /// Never fails: what goes wrong is an answer too.
@@ -85,12 +110,15 @@ impl Console {
         mut request: Request,
         is_api: bool,
     ) -> Result<(Request, Option<crate::caller::Marked>), Trouble> {
-        guard::host(request.headers(), self.is_local)?;
-        guard::origin(request.headers(), request.method(), is_api)?;
+        let public_url = self.public_url.as_ref();
+        guard::host(request.headers(), self.is_local, public_url)?;
+        guard::origin(request.headers(), request.method(), is_api, public_url)?;
         if pages::is_open(request.uri().path()) || request.uri().path() == api::DOCUMENT {
             return Ok((request, None));
         }
-        let visitor = self.callers.visitor(request.headers(), !self.is_local);
+        let is_secure = public_url.map_or(!self.is_local, PublicUrl::is_https);
+        let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|peer| peer.ip().to_canonical());
+        let visitor = self.callers.visitor(request.headers(), is_secure, peer);
         if *request.method() == Method::POST && !is_api {
             let (head, body) = request.into_parts();
             let form = Form::read(body).await?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::extract::ConnectInfo;
 use axum::http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -101,8 +102,8 @@ impl Door {
         let accept = async {
             loop {
                 let Ok(place) = room.clone().acquire_owned().await else { return };
-                let stream = match listener.accept().await {
-                    Ok((stream, _)) => stream,
+                let (stream, peer) = match listener.accept().await {
+                    Ok(accepted) => accepted,
                     Err(error) => {
                         tracing::warn!(%error, "the console can't take a connection");
                         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -111,7 +112,7 @@ impl Door {
                 };
                 let (console, tls, cancel) = (console.clone(), tls.clone(), cancel.clone());
                 tokio::spawn(async move {
-                    cancel.run_until_cancelled(timeout(LIFE, connection(stream, tls, console))).await;
+                    cancel.run_until_cancelled(timeout(LIFE, connection(stream, peer, tls, console))).await;
                     drop(place);
                 });
             }
@@ -120,15 +121,15 @@ impl Door {
     }
 }
 
-async fn connection(stream: TcpStream, tls: Option<Tls>, console: Console) {
+async fn connection(stream: TcpStream, peer: SocketAddr, tls: Option<Tls>, console: Console) {
     // Small answers to a page that asks every two seconds.
     let _ = stream.set_nodelay(true);
     match tls {
-        None => answer(stream, console).await,
+        None => answer(stream, peer, console).await,
         Some(tls) => {
             let acceptor = TlsAcceptor::from(tls.current.read().clone());
             match timeout(HANDSHAKE, acceptor.accept(stream)).await {
-                Ok(Ok(stream)) => answer(stream, console).await,
+                Ok(Ok(stream)) => answer(stream, peer, console).await,
                 Ok(Err(error)) => tracing::debug!(%error, "a handshake with the console failed"),
                 Err(_) => {}
             }
@@ -136,8 +137,9 @@ async fn connection(stream: TcpStream, tls: Option<Tls>, console: Console) {
     }
 }
 
-async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, console: Console) {
-    let service = service_fn(move |request: Request<Incoming>| {
+async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, peer: SocketAddr, console: Console) {
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(ConnectInfo(peer));
         let console = console.clone();
         async move { Ok::<_, Infallible>(console.answer(request.map(Body::new)).await) }
     });

@@ -20,6 +20,7 @@ mod guard;
 mod keys;
 mod link;
 mod pages;
+mod public_url;
 pub mod record;
 mod records;
 mod segments;
@@ -28,5 +29,7 @@ pub mod start;
 pub mod text;
 mod trouble;
 
+pub use caller::AddressProver;
 pub use console::{Console, NoRandomness};
 pub use door::{Door, OpenError};
+pub use public_url::{InvalidPublicUrl, PublicUrl};

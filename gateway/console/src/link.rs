@@ -1,5 +1,6 @@
 //! A connection to the cluster as somebody, and what was last heard by it.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -43,10 +44,16 @@ pub struct Topic {
 }
 
 impl Link {
-    pub async fn connect(config: ClientConfig, identity: Option<Identity>) -> Result<Self, Error> {
-        let client = match identity {
-            Some(identity) => Client::connect_by(config, identity).await?,
-            None => Client::connect(config).await?,
+    /// `forwarded`: the user's address and its proof.
+    pub async fn connect(
+        config: ClientConfig,
+        identity: Option<Identity>,
+        forwarded: Option<(IpAddr, Vec<u8>)>,
+    ) -> Result<Self, Error> {
+        let client = match (identity, forwarded) {
+            (identity, Some((address, proof))) => Client::connect_forwarded(config, identity, address, proof).await?,
+            (Some(identity), None) => Client::connect_by(config, identity).await?,
+            (None, None) => Client::connect(config).await?,
         };
         let (status, topics, groups, usage, bill, events, growth) = Default::default();
         Ok(Self { client, status, topics, groups, usage, bill, events, growth })

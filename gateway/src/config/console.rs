@@ -17,6 +17,9 @@ pub struct ConsoleConfig {
     /// Authority of the certificates by which gateways show themselves to clients (`quic.cert`), PEM. Empty: `node.tls.ca`, and
     /// without that this gateway's own certificate.
     pub ca: PathBuf,
+    /// The URL at which browsers reach the console through a reverse proxy, without a path: `https://esker.example.com`. Empty
+    /// (default): there is no proxy.
+    pub public_url: String,
 }
 
 impl ConsoleConfig {

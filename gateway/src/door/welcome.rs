@@ -47,7 +47,9 @@ pub async fn welcome(door: &Door, connection: &quinn::Connection, lane: Lane) ->
     let first = reader.next_within(limit).await.map_err(|e| refuse(&e.to_string()))?;
     let frame = first.ok_or_else(|| refuse("the first stream ended without a Hello"))?.frame;
     let shown = certified(door, connection);
-    let (answer, name) = match check_hello(gateway, &frame, shown.is_some()) {
+    let greeted = check_hello(gateway, &frame, shown.is_some())
+        .and_then(|(ours, theirs)| Ok((ours, gateway.forwarded_address(&theirs)?, theirs.name)));
+    let (answer, forwarded, name) = match greeted {
         Ok(greeted) => greeted,
         Err(error) => {
             // The typed error goes out on the stream; the close tells the same to who does not read it.
@@ -59,7 +61,8 @@ pub async fn welcome(door: &Door, connection: &quinn::Connection, lane: Lane) ->
     };
     writer.write(&frame.answer(&answer)).await.map_err(|e| refuse(&e.to_string()))?;
     reader.expect(FrameLimits { control_max: login::REQUEST_MAX, frame_max: login::REQUEST_MAX });
-    let (principal, until) = identify(gateway, shown, connection.remote_address(), (&mut reader, &mut writer)).await?;
+    let from = forwarded.map_or(connection.remote_address(), |address| SocketAddr::new(address, 0));
+    let (principal, until) = identify(gateway, shown, from, (&mut reader, &mut writer)).await?;
     let (held, until) = watch::channel(until);
     let mut control = JoinSet::new();
     control.spawn(listen(gateway.clone(), principal.clone(), (reader, writer), answer, held));
@@ -155,8 +158,8 @@ async fn identify(
     }
 }
 
-/// Our hello, and what the client calls itself. `known`: it need not log in.
-fn check_hello(gateway: &Gateway, frame: &Frame, known: bool) -> Result<(Hello, String), ErrorInfo> {
+/// Our hello and the client's. `known`: it need not log in.
+fn check_hello(gateway: &Gateway, frame: &Frame, known: bool) -> Result<(Hello, Hello), ErrorInfo> {
     let invalid = |reason: &str| ErrorInfo::new(ErrorCode::InvalidRequest, reason);
     if frame.opcode != opcode::HELLO {
         return Err(invalid("the first frame of a connection must be a Hello"));
@@ -177,7 +180,7 @@ fn check_hello(gateway: &Gateway, frame: &Frame, known: bool) -> Result<(Hello, 
         (Some(theirs), Some(id)) if theirs != id => {
             Err(ErrorInfo::new(ErrorCode::WrongCluster, format!("this is cluster {id}, not {theirs}")))
         }
-        _ => Ok((ours, hello.name)),
+        _ => Ok((ours, hello)),
     }
 }
 

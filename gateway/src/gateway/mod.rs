@@ -3,6 +3,7 @@
 mod allowance;
 mod changes;
 mod find;
+mod forwarding;
 mod propose;
 mod standing;
 

@@ -4,7 +4,7 @@ mod parts;
 mod stop;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use esker_metadata_core::{GatewayAddresses, ListenerAddress};
 use esker_net::{Address, ListenError, Network, follow_files, serve};
 use esker_threads::Bulk;
 use esker_types::{ClusterId, GatewayId, SessionId};
+use futures_util::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -224,6 +225,17 @@ impl Server {
     pub fn readiness(&self) -> impl Fn() -> Result<(), String> + Send + Sync + 'static {
         let gateway = self.gateway.clone();
         move || gateway.ready()
+    }
+
+    /// For this process's console: issues the proof with which it connects on behalf of a user at an address.
+    pub fn address_prover(
+        &self,
+    ) -> impl Fn(IpAddr) -> BoxFuture<'static, Result<Option<Vec<u8>>, String>> + Send + Sync + use<> {
+        let gateway = self.gateway.clone();
+        move |address| {
+            let gateway = gateway.clone();
+            Box::pin(async move { gateway.prove_address(address).await.map_err(|error| error.message) })
+        }
     }
 
     /// What needs a person, as far as this gateway knows.

@@ -95,3 +95,34 @@ async fn a_native_client_shows_new_tokens_before_the_old_ones_end() {
     let told = within(Client::connect_by(config, Identity::Tokens(none))).await.expect_err("no token");
     assert!(told.to_string().contains("the provider is away"), "{told}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forwarded_address_needs_the_proof_of_any_gateway() {
+    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
+    world.start_gateway_with("gateway-1", |config| config.quic.rights = esker_gateway::Rights::Rules).await;
+    let (address, other) = ([127, 0, 0, 2].into(), [127, 0, 0, 3].into());
+    let proof = world.gateways["gateway-1"].server.address_prover()(address).await.expect("issued").expect("needed");
+    let acl = Acl {
+        resource: ResourceKind::Topic,
+        pattern: Pattern::Literal,
+        name: "orders".to_owned(),
+        principal: "User:*".to_owned(),
+        host: "127.0.0.2".to_owned(),
+        operation: Operation::All,
+        permission: Permission::Allow,
+    };
+    world.store.apply(vec![CreateAcl { by: None, acl }.into()]).single().expect("an ACL");
+    world.start_gateway_with("gateway-2", |config| config.quic.rights = esker_gateway::Rights::Rules).await;
+    let connect = |address, proof| Client::connect_forwarded(world.client_config(&["gateway-2"]), None, address, proof);
+    for (address, proof) in [(other, proof.clone()), (address, Vec::new())] {
+        assert_eq!(within(connect(address, proof)).await.expect_err("no proof").code(), Some(ErrorCode::NotAuthorized));
+    }
+    assert!(world.client(&["gateway-2"]).await.admin().create_topic("orders", 1, &[]).await.is_err());
+    within(connect(address, proof))
+        .await
+        .expect("connects")
+        .admin()
+        .create_topic("orders", 1, &[])
+        .await
+        .expect("allowed");
+}

@@ -52,6 +52,12 @@ pub struct Hello {
     /// Of a gateway: the mechanisms by which clients log in. Empty: they need not.
     #[prost(string, repeated, tag = "8")]
     pub login: Vec<String>,
+    /// From a gateway's console: the IP address of the user that it connects for. Empty otherwise.
+    #[prost(string, tag = "9")]
+    pub forwarded_for: String,
+    /// Shows that a gateway of this cluster observed `forwarded_for`.
+    #[prost(bytes = "vec", tag = "10")]
+    pub forwarded_proof: Vec<u8>,
 }
 
 impl Hello {
@@ -65,6 +71,8 @@ impl Hello {
             boot: boot.0.to_vec(),
             build: env!("CARGO_PKG_VERSION").to_owned(),
             login: Vec::new(),
+            forwarded_for: String::new(),
+            forwarded_proof: Vec::new(),
         }
     }
 

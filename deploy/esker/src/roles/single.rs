@@ -106,7 +106,7 @@ pub async fn gateway(configured: Configured<GatewayFile>) -> Result<()> {
     let starting = esker_gateway::Server::start(file.gateway, deps);
     let Some(server) = started(starting, &door, &cancel).await? else { return Ok(()) };
     if let Some(console) = console {
-        console.serve(server.addresses().quic, cancel.clone())?;
+        console.serve(&server, cancel.clone())?;
     }
     let (ready, board) = (server.readiness(), server.conditions().clone());
     tokio::spawn(watch(certificates, name, board.clone(), cancel.clone()));

@@ -51,6 +51,7 @@ pub async fn standalone(args: Standalone) -> Result<()> {
     let door = Door::open(&args.http, "standalone", Box::new(|| Err("is starting".to_owned())))?;
     let config = with_bucket(config, &args)?;
     let process = Process::new(settings(&layers, &config, &args)?, recent, door.clone());
+    let public_url = console::public_url(&config.gateway.console.public_url)?;
     let roles = Roles::start(&args, config, process).await?;
     eprintln!(
         "esker is ready: clients at {}, health and metrics at http://{}",
@@ -62,7 +63,7 @@ pub async fn standalone(args: Standalone) -> Result<()> {
     }
     if door.address().ip().is_loopback() {
         let ca = args.data.join(AUTHORITY);
-        door.show(console::of_gateway(&[], roles.gateway.addresses().quic, Trust::CaFile(ca), true)?);
+        door.show(console::of_gateway(&[], &roles.gateway, Trust::CaFile(ca), true, public_url)?);
         eprintln!("to see what is in it, open http://{} in a browser", door.address());
     }
     eprintln!("data and certificates are in {}; stop with Ctrl-C", args.data.display());

@@ -20,6 +20,8 @@ const EVIL: &str = "<img src=x onerror=alert(1)>";
 struct Browser {
     address: String,
     cookie: Option<String>,
+    /// The loopback address that it connects from.
+    source: [u8; 4],
 }
 
 struct Answer {
@@ -47,7 +49,15 @@ impl Answer {
 
 impl Browser {
     fn new(address: &str) -> Self {
-        Self { address: address.to_owned(), cookie: None }
+        Self { address: address.to_owned(), cookie: None, source: [127, 0, 0, 1] }
+    }
+
+    fn connect(&self) -> std::io::Result<TcpStream> {
+        let socket = tokio::net::TcpSocket::new_v4()?;
+        socket.bind((self.source, 0).into())?;
+        let connecting = socket.connect(self.address.parse().expect("an address"));
+        let stream = tokio::runtime::Handle::current().block_on(connecting)?.into_std()?;
+        stream.set_nonblocking(false).map(|()| stream)
     }
 
     fn ask(&mut self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {
@@ -62,7 +72,7 @@ impl Browser {
         if let Some(cookie) = &self.cookie {
             request += &format!("Cookie: {cookie}\r\n");
         }
-        let mut stream = TcpStream::connect(&self.address).expect("the console listens");
+        let mut stream = self.connect().expect("the console listens");
         stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket");
         stream.write_all(format!("{request}\r\n{body}").as_bytes()).expect("sent");
         let mut answer = String::new();
@@ -237,6 +247,73 @@ async fn where_a_login_is_wanted_everybody_has_his_own_rights() {
             answer => Err(format!("{} {}", answer.status, answer.body)),
         });
         until("so is the program's", || program.ask("GET", "/api/v1/topics", &basic, "").status == 401);
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn host_acls_see_the_browser_and_a_proxy_can_terminate_tls() {
+    let (login, url) = ("gateway.quic.login=[\"scram-sha-512\"]", "gateway.console.public-url=https://esker.example");
+    let broker = Standalone::start(&["--set", login, "--set", url]).await;
+    let password = broker.folder.path().join("password");
+    std::fs::write(&password, "secret").expect("written");
+    block_in_place(|| {
+        broker.ok(&["user", "set", "ann", "--new-password-file", &password.to_string_lossy()]);
+        broker.ok(&["topic", "create", "orders"]);
+        broker.ok(&["acl", "allow", "User:ann", "read", "topic:orders"]);
+        broker.ok(&["acl", "deny", "User:ann", "all", "topic:orders", "--host", "127.0.0.2"]);
+        let from = |source| Browser { source, ..Browser::new(&http(&broker)) };
+        let (mut allowed, mut denied) = (from([127, 0, 0, 1]), from([127, 0, 0, 2]));
+        let basic = [("Authorization", "Basic YW5uOnNlY3JldA==")];
+        assert_eq!(allowed.ask("GET", "/api/v1/topics", &basic, "").json()["found"], 1);
+        assert_eq!(denied.ask("GET", "/api/v1/topics", &basic, "").json()["found"], 0);
+
+        let token = allowed.get("/login").token();
+        let form = format!("token={token}&user=ann&password=secret");
+        // A proxy either keeps the Host header or rewrites it.
+        for host in ["esker.example", &http(&broker)] {
+            let mut log_in = |origin| {
+                allowed.cookie = None;
+                allowed.ask("POST", "/login", &[("Host", host), ("Origin", origin)], &form)
+            };
+            assert_eq!(log_in("https://other.example").status, 403);
+            let done = log_in("https://esker.example");
+            assert!(done.header("set-cookie").is_some_and(|cookie| cookie.ends_with("; Secure")), "{}", done.head);
+        }
+        assert_eq!(allowed.get("/api/v1/topics").status, 200);
+        denied.cookie = allowed.cookie.clone();
+        assert_eq!(denied.get("/api/v1/topics").status, 401, "a session does not move to another address");
+        assert_eq!(allowed.ask("GET", "/login", &[("Host", "other.example")], "").status, 421);
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_login_form_accepts_a_token() {
+    use base64::Engine;
+    use ring::signature::{Ed25519KeyPair, KeyPair};
+
+    let encode = |bytes: &[u8]| base64::prelude::BASE64_URL_SAFE_NO_PAD.encode(bytes);
+    let key = Ed25519KeyPair::generate_pkcs8(&ring::rand::SystemRandom::new()).expect("a key");
+    let key = Ed25519KeyPair::from_pkcs8(key.as_ref()).expect("a key");
+    let folder = tempfile::tempdir().expect("temporary folder");
+    let jwks = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": encode(key.public_key().as_ref()) }] });
+    std::fs::write(folder.path().join("keys"), jwks.to_string()).expect("written");
+    let keys = format!("gateway.tokens.keys={}", folder.path().join("keys").display());
+    let settings =
+        ["gateway.quic.login=[\"oauthbearer\"]", &keys, "gateway.tokens.issuer=id", "gateway.tokens.audience=esker"];
+    let broker = Standalone::start(&settings.map(|setting| ["--set", setting]).concat()).await;
+    let claims = br#"{"sub":"ann","iss":"id","aud":"esker","exp":99999999999}"#;
+    let signed = format!("{}.{}", encode(br#"{"alg":"EdDSA"}"#), encode(claims));
+    let bearer = format!("{signed}.{}", encode(key.sign(signed.as_bytes()).as_ref()));
+    block_in_place(|| {
+        // No user exists, so the gateway must first create the secret for forwarded addresses.
+        broker.ok(&["topic", "create", "orders"]);
+        broker.ok(&["acl", "allow", "User:ann", "read", "topic:orders", "--host", "127.0.0.2"]);
+        let mut browser = Browser { source: [127, 0, 0, 2], ..Browser::new(&http(&broker)) };
+        let token = browser.get("/login").token();
+        assert_eq!(browser.send("/login", &[("token", &token), ("bearer", &signed)]).status, 401);
+        assert_eq!(browser.send("/login", &[("token", &token), ("bearer", &bearer)]).status, 303);
+        assert_eq!(browser.get("/api/v1/topics").json()["found"], 1);
+        assert!(broker.ok(&["user", "list", "--json"]).is_empty());
     });
 }
 
