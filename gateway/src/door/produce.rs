@@ -110,11 +110,11 @@ async fn take_batches(
             answer_now(&pending, &frame, earlier_failed()).await;
             return refuse_rest(reader, &pending).await;
         }
+        client.quota.admit(QuotaKind::ProduceBytes, frame.payload_len()).await;
         if let Err(refused) = standing.check() {
             answer_now(&pending, &frame, refused).await;
             return refuse_rest(reader, &pending).await;
         }
-        client.quota.use_up(QuotaKind::ProduceBytes, frame.payload_len()).await;
         match submit(client, handle, &frame, terms.clone()).await {
             Ok(Some(waiting)) => {
                 // Our part of the connection's budget is over: the batch is accounted for in the partition now.

@@ -105,7 +105,7 @@ async fn begin(client: &Client, open: &Frame) -> Result<(Reading, ReadOpened), E
         log_start: news.log_start,
         high_watermark: news.high_watermark,
     };
-    let most = gateway.config.read.push_bytes.as_usize();
+    let most = gateway.config.read.push_bytes.as_usize().min(client.quota.response_bytes_max());
     let asked = usize::try_from(request.push_bytes_max).unwrap_or(usize::MAX);
     let reading = Reading {
         gateway: gateway.clone(),
@@ -256,6 +256,13 @@ impl Reading {
     }
 
     async fn push(&mut self, entries: &[CachedEntry], news: News, writer: &mut FrameWriter) -> Result<(), Stop> {
+        // Cancel-safe: all three are.
+        tokio::select! {
+            biased;
+            () = self.quota.admit(QuotaKind::FetchBytes, entries.iter().map(|entry| entry.batches.len()).sum()) => {}
+            () = writer.stopped() => return Err(Stop::PeerGone),
+            refused = self.standing.lost() => return Err(Stop::Error(refused)),
+        }
         let from = self.offset;
         if let Some(last) = entries.last() {
             self.offset = last.end_offset;
@@ -287,7 +294,6 @@ impl Reading {
         counters.found_in(self.reader.source().tier(), amount);
         self.client.given(Door::Quic, amount);
         writer.write(&frame).await.map_err(|_| Stop::PeerGone)?;
-        self.quota.use_up(QuotaKind::FetchBytes, bytes).await;
         Ok(())
     }
 }

@@ -271,7 +271,8 @@ async fn answer_requests<W: AsyncWrite + Unpin>(session: &Session, mut inbox: mp
                 let answering = apis::answer(session, &mut replays, &call, request);
                 let (mut response, room) = charged(session, &call, answering).await;
                 if let Response::Fetch(fetched) = &mut response {
-                    let bytes = room.as_ref().map_or(0, Counted::bytes);
+                    let partitions = fetched.responses.iter().flat_map(|topic| &topic.partitions);
+                    let bytes = partitions.map(|partition| partition.records.len()).sum();
                     fetched.throttle_time_ms = session.use_up(QuotaKind::FetchBytes, &call.client_id, bytes);
                 }
                 (response, version, room)

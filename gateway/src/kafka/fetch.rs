@@ -70,6 +70,8 @@ struct Budget {
     taken: usize,
     /// More can be read now than was taken: of a partition's limit, or because one read gives only so much.
     more: bool,
+    /// The client is too far over its quota to get any records.
+    throttled: bool,
 }
 
 pub async fn answer(
@@ -93,10 +95,11 @@ pub async fn answer(
     let mut rights = session.gateway().rights.subscribe();
     let (topics, mut asked) = resolve(session, (rack, committed), request.topics).await;
     loop {
-        let wanted = wanted(&asked, bytes_max, committed);
+        let quota = session.fetch_bytes_max(client);
+        let wanted = wanted(&asked, bytes_max.min(quota.unwrap_or(0)), committed);
         let mut room = take_room(session, wanted);
         let share = room.as_ref().map_or(0, Counted::bytes);
-        let mut budget = Budget { left: share, taken: 0, more: false };
+        let mut budget = Budget { left: share, taken: 0, more: false, throttled: quota.is_none() };
         let mut taken = Vec::with_capacity(asked.len());
         for partition in &mut asked {
             taken.push(take(session, replays, (rack, committed), partition, &mut budget).await);
@@ -104,7 +107,7 @@ pub async fn answer(
         let urgent = taken.iter().any(|taken| taken.error.is_some() || taken.elsewhere.is_some());
         // A wait brings nothing but what is new, and none of what lies there already: the next fetch does.
         let enough = budget.taken >= bytes_min || (budget.taken > 0 && budget.more);
-        if enough || urgent || Instant::now() >= until || asked.is_empty() {
+        if enough || urgent || budget.throttled || Instant::now() >= until || asked.is_empty() {
             if let Some(room) = &mut room {
                 room.shrink(budget.taken);
             }
@@ -298,7 +301,7 @@ async fn read(
     let gateway = session.gateway();
     let offset: Offset = request.fetch_offset;
     // The first batch of the first partition that has one goes out whole, however large it is.
-    let at_least_one = budget.taken == 0;
+    let at_least_one = budget.taken == 0 && !budget.throttled;
     let limit = usize::try_from(request.partition_max_bytes).unwrap_or(0).min(budget.left);
     let end = end(&news, committed);
     if offset >= end || (limit == 0 && !at_least_one) {

@@ -126,6 +126,12 @@ impl Session {
         i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)
     }
 
+    /// See [`Quotas::fetch_bytes_max`](crate::quotas::Quotas::fetch_bytes_max).
+    pub fn fetch_bytes_max(&self, client: &str) -> Option<usize> {
+        let (gateway, principal) = (self.gateway(), &*self.principal.name);
+        gateway.view.read(|state| gateway.quotas.fetch_bytes_max(state, User { principal, client }))
+    }
+
     /// Waits until the client may be heard again.
     pub async fn unmuted(&self) {
         loop {

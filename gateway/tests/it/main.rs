@@ -1,6 +1,7 @@
 //! Whole gateways in this process: real QUIC, real links, the real client; metadata and bookies in memory.
 
 mod bookie;
+mod byte_quotas;
 mod compaction;
 mod force_close;
 mod groups;
