@@ -112,7 +112,7 @@ impl<R: Rules> World<R> {
         }
     }
 
-    fn read_anywhere(&self, closed: &ClosedSegment, number: u64) -> Option<Entry> {
+    pub(crate) fn read_anywhere(&self, closed: &ClosedSegment, number: u64) -> Option<Entry> {
         let holders = closed.holders.iter().chain(&closed.members);
         holders
             .filter_map(|holder| self.bookies.iter().position(|bookie| bookie.member() == *holder))

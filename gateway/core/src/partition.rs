@@ -16,6 +16,7 @@ mod common;
 mod config;
 mod decision;
 mod event;
+mod loss;
 mod read;
 mod recovering;
 mod snapshot;
@@ -31,6 +32,7 @@ pub use self::event::{
     Alarm, Completed, Effect, EntriesRead, Event, MemberChoice, Phase, ProposeOutcome, RecordRead, Refusal, Settings,
     Tag, Ticket, Transfer,
 };
+pub use self::loss::{LossReplay, segment_before_loss};
 pub use self::read::{Bounds, Location, SegmentPlace, locate_closed};
 pub use self::snapshot::{SnapshotPayload, transactions_before};
 pub use crate::producers::KnownProducer;
@@ -313,8 +315,11 @@ impl<R: Rules> Partition<R> {
         self.publish_phase();
     }
 
-    fn become_active(&mut self, now: Time, producers: ProducerTable<R>) {
+    fn become_active(&mut self, now: Time, mut producers: ProducerTable<R>) {
         let Some(record) = self.common.record().cloned() else { return };
+        if producers.committed_end() < record.next_offset && R::holds(Rule::LossEndsTransactions) {
+            producers.close_transactions();
+        }
         let mut active = Active::new(self.epoch, producers, record.next_offset);
         if let Some(to) = self.move_to.take() {
             active.move_to(to);

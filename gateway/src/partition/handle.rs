@@ -3,10 +3,11 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, watch};
 
 use esker_gateway_core::partition::Phase;
+use esker_gateway_core::producers::Transactions;
 use esker_metadata_core::PartitionRecord;
 use esker_types::{Epoch, Offset, PartitionId, Time, TopicId};
 
@@ -34,6 +35,8 @@ pub struct Handle {
     pub passed: Passed,
     /// The same for people, whichever handle it had. Not there before anything passes.
     counters: OnceLock<Arc<Counters>>,
+    /// Transactions at the end of segments that precede a lost range, by segment number. At most one entry per range.
+    pub before_loss: Mutex<HashMap<u64, Arc<Transactions>>>,
 }
 
 /// What readers and producers wait for. Moves forward only.
@@ -45,7 +48,7 @@ pub struct News {
     pub high_watermark: Offset,
     /// Of all below it is decided whether they count: no transaction that is open can take them back. Exclusive.
     pub last_stable: Offset,
-    /// A transaction was taken back here once.
+    /// The log can hold records of an aborted transaction.
     pub has_aborted: bool,
     /// Inclusive.
     pub log_start: Offset,
@@ -76,6 +79,7 @@ impl Handle {
             oldest: AtomicU64::new(u64::MAX),
             passed: Passed::default(),
             counters: OnceLock::new(),
+            before_loss: Mutex::default(),
         }
     }
 

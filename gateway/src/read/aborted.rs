@@ -6,14 +6,16 @@ use std::sync::Arc;
 
 use esker_bookie_client::ReadRange;
 use esker_cache::For;
-use esker_gateway_core::partition::transactions_before;
+use esker_gateway_core::partition::{segment_before_loss, transactions_before};
 use esker_gateway_core::producers::Transactions;
 use esker_metadata_core::{ClosedSegment, ObjectPlace, PartitionRecord, State};
 use esker_types::error::ErrorInfo;
 use esker_types::transactions::Aborted;
 use esker_types::{Entry, ErrorCode, Member, Offset, PartitionId, SegmentId};
+use esker_wire::batch::split;
 
 use super::ReadError;
+use super::before_loss::transactions_after;
 use crate::gateway::Gateway;
 use crate::partition::Handle;
 use crate::tail::CachedEntry;
@@ -27,20 +29,26 @@ pub async fn aborted_in(
 ) -> Result<Vec<Aborted>, ReadError> {
     match entries.first().and_then(|entry| entry.aborted.as_ref()) {
         Some(all) => Ok(all.iter().filter(|a| a.marker >= from && a.first < to).copied().collect()),
-        None => aborted(gateway, handle, from, to).await,
+        None if entries.iter().take_while(|entry| entry.base_offset < to).any(is_transactional) => {
+            aborted(gateway, handle, from, to).await
+        }
+        None => Ok(Vec::new()),
     }
+}
+
+fn is_transactional(entry: &CachedEntry) -> bool {
+    split(entry.batches.clone(), false).flatten().any(|batch| batch.header().is_transactional())
 }
 
 /// All that touch [from, to), in the order of their first records.
 async fn aborted(gateway: &Arc<Gateway>, handle: &Handle, from: Offset, to: Offset) -> Result<Vec<Aborted>, ReadError> {
-    let known = move |transactions: &Transactions| {
-        (transactions.touching(from, to).collect::<Vec<_>>(), transactions.known_from())
-    };
     let (newest, known_from) = match handle.closed_only {
         true => (Vec::new(), Offset::MAX),
         false => {
-            let asked = gateway.shards.look(handle.id, move |core| core.transactions().map(known)).await.flatten();
-            asked.ok_or_else(|| gateway.not_owner(handle.id, ErrorCode::NotOwner))?
+            let asked = gateway.shards.look(handle.id, move |core| {
+                Some((core.transactions()?.touching(from, to).collect::<Vec<_>>(), core.aborted_known_from()?))
+            });
+            asked.await.flatten().ok_or_else(|| gateway.not_owner(handle.id, ErrorCode::NotOwner))?
         }
     };
     let mut found: BTreeMap<(Offset, u64), Aborted> = BTreeMap::new();
@@ -61,7 +69,13 @@ async fn aborted(gateway: &Arc<Gateway>, handle: &Handle, from: Offset, to: Offs
             }
             Place::Copies(end) => {
                 let mut is_decided = false;
+                let info = gateway.view.read(|state| state.partition_info(handle.id));
+                let before_loss = info.as_ref().and_then(|info| segment_before_loss(info, end));
+                let lost_from = before_loss.map_or(Offset::MAX, |row| row.end_offset);
                 for after in boundaries(gateway, handle.id, end) {
+                    if after.base_offset >= lost_from {
+                        break;
+                    }
                     let before = transactions(gateway, &after).await?;
                     note(&mut before.touching(from, to));
                     is_decided = before.undecided_from().is_none_or(|first| first >= to.min(end));
@@ -69,7 +83,10 @@ async fn aborted(gateway: &Arc<Gateway>, handle: &Handle, from: Offset, to: Offs
                         break;
                     }
                 }
-                if handle.closed_only && !is_decided {
+                if let Some(row) = before_loss.filter(|_| !is_decided) {
+                    let at_loss = transactions_after(gateway, handle, row).await?;
+                    note(&mut at_loss.touching(from, to));
+                } else if handle.closed_only && !is_decided {
                     return Err(gateway.not_owner(handle.id, ErrorCode::NotOwner));
                 }
                 at = end;

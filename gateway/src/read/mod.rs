@@ -2,6 +2,7 @@
 //! bucket.
 
 mod aborted;
+mod before_loss;
 mod bucket;
 mod cold;
 mod cut;

@@ -6,7 +6,6 @@ use esker_gateway_core::ask::{Answer as Answered, Enrol, Question};
 use esker_gateway_core::partition::{
     Completed, Effect, EntriesRead, Event, MemberChoice, Phase, ProposeOutcome, RecordRead, Refusal, Tag, Ticket,
 };
-use esker_gateway_core::producers::Transactions;
 use esker_metadata_core::{Answer, BookieState, Command, PartitionQuery, Query, Release, State};
 use esker_types::{BookieId, Entry, EntryKind, ErrorCode, Member, Offset, PartitionId, Quorum, Time};
 
@@ -58,7 +57,7 @@ impl Shard {
         // Raised by a command of ours or, while another gateway owned the partition, by one of its.
         let (log_start, last_stable) =
             slot.core.bounds().map_or((0, 0), |bounds| (bounds.log_start, bounds.last_stable));
-        let has_aborted = slot.core.transactions().is_some_and(Transactions::has_aborted);
+        let has_aborted = slot.core.may_have_aborted();
         let epoch = slot.core.epoch();
         slot.handle.publish(|news| {
             news.epoch = epoch.unwrap_or(news.epoch);

@@ -86,6 +86,10 @@ pub enum Rule {
     StableFromAcked,
     /// R25: who takes a transaction from its producer raises the epoch in the same record.
     FenceRaisesEpoch,
+    /// R32: below a lost range, the leader's list of aborted transactions is treated as incomplete.
+    AbortsOutliveLoss,
+    /// R32: no transaction stays open across the offset jump of a restore or a force-close.
+    LossEndsTransactions,
     /// R26: what was taken back replaces no record of its key.
     AbortedReplaceNothing,
     /// R27: a tombstone stays for its time after all that it replaced is gone.

@@ -177,6 +177,9 @@ impl<R: Rules> World<R> {
                     return self.oracle.fail("I14", text);
                 }
             }
+            if let Some(text) = self.check_restores(id, &account.aborted) {
+                return self.oracle.fail("I17", text);
+            }
             for value in account.counted {
                 if !counted.insert(value) {
                     let text = format!("partition {id}: record {value:#x} counts twice");

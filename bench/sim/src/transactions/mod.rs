@@ -6,6 +6,7 @@
 mod carry;
 mod check;
 mod client;
+mod restore;
 mod teller;
 
 use std::time::Duration;

@@ -54,11 +54,13 @@ const MUTANTS: &[(Rule, &str)] = &[
     (Rule::EndNamesTransaction, "an end that may mean the next transaction"),
     (Rule::StableFromAcked, "the last stable offset from entries on their way"),
     (Rule::FenceRaisesEpoch, "a transaction taken from a producer that goes on"),
+    (Rule::AbortsOutliveLoss, "aborts with a lost marker are forgotten"),
+    (Rule::LossEndsTransactions, "a transaction stays open after a restore"),
     (Rule::RewrittenWhole, "a segment replaced by what was sent, not stored"),
 ];
 
 /// Rules of which only runs with transactions know.
-const OF_TRANSACTIONS: RangeInclusive<u32> = Rule::EndAfterDecision as u32..=Rule::FenceRaisesEpoch as u32;
+const OF_TRANSACTIONS: RangeInclusive<u32> = Rule::EndAfterDecision as u32..=Rule::LossEndsTransactions as u32;
 
 /// How a hunt for a mutant ended.
 #[derive(Clone, Debug)]

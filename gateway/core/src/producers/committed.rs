@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use esker_types::{Offset, ProducerId};
 
-use super::producer::{Producer, Step};
+use super::producer::{Producer, ProducerState, Step};
 use super::table::TableLimits;
 use super::transactions::Transactions;
 
@@ -78,11 +78,12 @@ impl Committed {
         Some(())
     }
 
-    /// Ends all that is open, without a word in the log.
+    /// Ends all open transactions and raises the epochs of their producers.
     pub(super) fn close_transactions(&mut self) {
         for (_, id) in std::mem::take(&mut self.transactions.open) {
             if let Some(producer) = self.producers.get_mut(&id) {
-                producer.standing.open = None;
+                producer.standing = ProducerState::new(producer.standing.epoch.saturating_add(1));
+                producer.batches.clear();
                 self.by_age.insert((producer.seen_at, id));
             }
         }

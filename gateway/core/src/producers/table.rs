@@ -164,8 +164,8 @@ impl<R: Rules> ProducerTable<R> {
         self.committed.transactions.forget_aborted(before);
     }
 
-    /// The log behind this was lost, and with it how open transactions ended. Only what was decided is ever left alone: who has
-    /// the rest of it knows.
+    /// The log after the committed end is lost, and with it the markers of open transactions. Ends them without a marker, and
+    /// fences their producers: a later batch must not continue such a transaction, nor a later marker commit it (R32).
     pub fn close_transactions(&mut self) {
         self.committed.close_transactions();
     }

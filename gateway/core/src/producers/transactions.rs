@@ -53,6 +53,12 @@ impl Transactions {
         self.aborted_from
     }
 
+    /// Lists all open transactions as aborted, as if their markers were at `marker`.
+    pub(crate) fn abort_open(&mut self, marker: Offset) {
+        let open = std::mem::take(&mut self.open).into_iter();
+        self.aborted.extend(open.map(|(first, producer)| Aborted { producer, first, marker }));
+    }
+
     pub(super) fn begin(&mut self, producer: ProducerId, first: Offset) {
         self.open.insert((first, producer));
     }

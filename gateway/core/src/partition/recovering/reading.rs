@@ -20,8 +20,6 @@ pub(super) struct Reading<R: Rules> {
     asked: Option<Tag>,
     retry_at: Option<Time>,
     alarm_at: Time,
-    /// What came behind it is lost, or it would not be read from the bucket.
-    from_bucket: bool,
 }
 
 /// The chain ends in a closed segment, or nothing was ever written.
@@ -60,7 +58,6 @@ pub(super) fn read_tail<R: Rules>(now: Time, common: &mut Common, transfer: Opti
         asked: None,
         retry_at: None,
         alarm_at: now + common.config.recovery.alarm_after,
-        from_bucket: closed.holders.is_empty(),
     };
     reading.ask(now, common).unwrap_or_else(|| Step::Reading(Box::new(reading)))
 }
@@ -107,10 +104,7 @@ impl<R: Rules> Reading<R> {
     /// The next READ, or the end of it.
     fn ask(&mut self, now: Time, common: &mut Common) -> Option<Step<R>> {
         if self.reader.is_done() {
-            let mut producers = self.rebuild.finish().map(|(producers, _)| producers);
-            if let Some(producers) = producers.as_mut().filter(|_| self.from_bucket) {
-                producers.close_transactions();
-            }
+            let producers = self.rebuild.finish().map(|(producers, _)| producers);
             return Some(match producers.filter(|producers| producers.committed_end() == self.end_offset) {
                 Some(producers) => Step::ready(producers),
                 None => Step::stop(common, Alarm::BadChain { segment: self.segment, what: "producer state" }),

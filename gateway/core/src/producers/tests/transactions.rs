@@ -99,4 +99,6 @@ fn what_was_open_at_a_loss_is_closed_without_a_word() {
     table.commit_up_to(1);
     table.close_transactions();
     assert_eq!((table.transactions().undecided_from(), table.standing(ProducerId(7)).unwrap().open), (None, None));
+    assert_eq!(refused(&table, txn(7, 0, 1)), ErrorCode::ProducerFenced, "the transaction cannot be continued");
+    assert_eq!(append(&mut table, txn(7, 1, 0), 1), Ok(Admission::Append));
 }
