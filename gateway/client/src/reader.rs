@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use esker_types::error::ErrorInfo;
 use esker_types::transactions::Aborted;
 use esker_types::{ErrorClass, ErrorCode, Frame, Offset, ProducerId, opcode};
-use esker_wire::batch::DecodeLimits;
+use esker_wire::batch::{Batch, DecodeLimits};
 use esker_wire::native::{AbortedTransaction, OffsetRange, PartitionName, Position, ReadBatches, ReadOpen, ReadOpened};
 use quinn::SendStream;
 
@@ -208,7 +208,7 @@ impl Reader {
     }
 
     /// Offset behind the last readable record as last heard, exclusive; -1 before the first answer. A reader that reaches it
-    /// behind the last record, because a transaction ended there, gets a [`Fetched`] of no records.
+    /// behind the last record, because a transaction or a gap ended there, gets a [`Fetched`] of no records.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
@@ -320,6 +320,13 @@ impl Reader {
         if let Some(lost) = push.lost.filter(|lost| self.config.skip_lost && Some(lost.to) > self.next) {
             self.lost.push(lost);
             self.next = Some(lost.to);
+            if lost.to == push.high_watermark && lost.to > 0 {
+                // No record follows. An empty batch tells the application that the high watermark is reached.
+                let last = lost.to - 1;
+                self.next = Some(last);
+                self.pushed = Some(Pushed::new(Batch::hole(last, lost.to).into_bytes(), Vec::new(), true));
+                return Ok(());
+            }
         }
         let taken_back =
             |a: &AbortedTransaction| Aborted { producer: ProducerId(a.producer), first: a.first, marker: a.marker };

@@ -178,6 +178,11 @@ impl Reading {
                 refused = self.standing.lost() => return Err(Stop::Error(refused)),
             }
         }
+        // The end lies in a lost range, or right after it: without this push the client would request the range again.
+        if self.lost.is_some() {
+            let news = *self.news.borrow();
+            self.push(&[], News { high_watermark: self.isolation.end(&news), ..news }, writer).await?;
+        }
         Ok(())
     }
 

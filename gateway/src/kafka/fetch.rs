@@ -25,7 +25,7 @@ use super::replay::Replays;
 use super::session::Session;
 use crate::auth::Resource;
 use crate::partition::{Handle, News};
-use crate::read::{aborted_in, cut, outside};
+use crate::read::{aborted_in, cut, gap_before, outside};
 use crate::transactions::Transactions;
 use crate::usage::{Amount, Door, Tier};
 
@@ -308,18 +308,22 @@ async fn read(
         budget.more |= offset < end;
         return Ok(Taken::default());
     }
-    let (entries, source) = replays.read(session, handle, offset..news.high_watermark, limit).await?;
-    let cut = cut(&entries, offset..end, limit, at_least_one)?;
+    let mut span = offset..news.high_watermark;
+    let (mut entries, source) = replays.read(session, handle, &mut span, limit).await?;
+    // Only the leader knows whether records follow a gap at the end of the closed segments.
+    if handle.closed_only && (entries.is_empty() || span.start >= end) {
+        return Err(near::back(offset, news));
+    }
+    if span.start >= end {
+        (entries, span.start) = (vec![gap_before(end)], end - 1);
+    }
+    let cut = cut(&entries, span.start..end, limit, at_least_one)?;
     let cut = if *holds_offsets { offsets_topic::translate(cut, limit, at_least_one)? } else { cut };
     let aborted = match committed && cut.len > 0 && news.has_aborted {
-        true => aborted_in(gateway, handle, &entries, (offset, cut.next)).await?,
+        true => aborted_in(gateway, handle, &entries, (span.start, cut.next)).await?,
         false => Vec::new(),
     };
     if handle.closed_only {
-        // Nothing: what is left of it is lost, which the owner passes over.
-        if entries.is_empty() {
-            return Err(near::back(offset, news));
-        }
         gateway.metrics.kafka_near_bytes.inc_by(cut.len as u64);
     }
     // Nothing comes after what is closed: whoever waits for more here has to hear that it is elsewhere.

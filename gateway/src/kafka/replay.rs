@@ -13,7 +13,7 @@ use super::near::Sent;
 use super::session::Session;
 use crate::gateway::Gateway;
 use crate::partition::Handle;
-use crate::read::{PartitionReader, Source};
+use crate::read::{PartitionReader, Source, skip_gap};
 use crate::tail::CachedEntry;
 
 /// Open replays of one connection: so many partitions can be caught up with at once without searches.
@@ -39,13 +39,13 @@ struct Replay {
 }
 
 impl Replays {
-    /// Entries at the beginning of `span` or, where that is lost for good, behind it; none if nothing follows yet. The tail
-    /// cache gives about `bytes_max`, others as much as comes at once.
+    /// Moves the start of `span` past any gap and returns the entries there; none if no record follows yet. The tail cache
+    /// gives about `bytes_max`, others as much as comes at once.
     pub async fn read(
         &mut self,
         session: &Session,
         handle: &Arc<Handle>,
-        span: Range<Offset>,
+        span: &mut Range<Offset>,
         bytes_max: usize,
     ) -> Result<(Vec<CachedEntry>, Source), ErrorInfo> {
         self.clock += 1;
@@ -92,15 +92,16 @@ impl Replay {
     async fn read(
         &mut self,
         gateway: &Arc<Gateway>,
-        span: Range<Offset>,
+        span: &mut Range<Offset>,
         bytes_max: usize,
     ) -> Result<Vec<CachedEntry>, ErrorInfo> {
         while self.entries.front().is_some_and(|first| first.end_offset <= span.start) {
             self.entries.pop_front();
         }
-        if self.entries.front().is_none_or(|first| first.base_offset > span.start) {
+        let is_cached = self.entries.front().is_some_and(|first| first.base_offset <= span.start);
+        if !is_cached || !skip_gap(&self.entries, &mut span.start) {
             self.entries.clear();
-            let read = self.reader.next(gateway, &self.handle, span, bytes_max).await?.unwrap_or_default();
+            let read = self.reader.next_after_gap(gateway, &self.handle, span, bytes_max).await?.unwrap_or_default();
             if self.reader.source() == Source::Tail {
                 return Ok(read);
             }

@@ -40,7 +40,8 @@ pub(super) async fn transactions_after(
         replay.on_read(read.map_or(ReadOutcome::Failed, ReadOutcome::Data));
     }
     let transactions = Arc::new(replay.finish().ok_or_else(|| {
-        let message = format!("cannot list the aborted transactions of segment {}: no replica is readable", row.segment);
+        let message =
+            format!("cannot list the aborted transactions of segment {}: no replica is readable", row.segment);
         ErrorInfo::new(ErrorCode::OffsetNotAvailable, message)
     })?);
     handle.before_loss.lock().insert(row.segment.n, transactions.clone());

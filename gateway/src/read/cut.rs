@@ -6,7 +6,7 @@ use bytes::Bytes;
 use esker_types::ErrorCode;
 use esker_types::Offset;
 use esker_types::error::ErrorInfo;
-use esker_wire::batch::BatchHeader;
+use esker_wire::batch::{Batch, BatchHeader};
 
 use crate::tail::CachedEntry;
 
@@ -59,6 +59,13 @@ pub fn cut(
         }
     }
     Ok(out)
+}
+
+/// An empty batch that moves a consumer to `end` when no record lies before it. Consumers continue after a batch's last offset,
+/// wherever it begins, so one offset is enough for a gap of any width.
+pub fn gap_before(end: Offset) -> CachedEntry {
+    let batches = Batch::hole(end - 1, end).into_bytes();
+    CachedEntry { base_offset: end - 1, end_offset: end, max_ts: -1, batches, aborted: None, compacted: true }
 }
 
 /// Records of entries that are sent whole, from `offset` on. Offsets tell it, but where compaction has been.

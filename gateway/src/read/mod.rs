@@ -11,8 +11,8 @@ mod position;
 
 pub use aborted::{aborted_in, aborted_of, closed_end, decided_end};
 pub use cold::ColdReader;
-pub use cut::{Cut, cut, records};
-pub use partition::PartitionReader;
+pub use cut::{Cut, cut, gap_before, records};
+pub use partition::{PartitionReader, skip_gap};
 pub use position::{Found, find_position, out_of_range, outside};
 
 use esker_types::Offset;

@@ -2,7 +2,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use esker_types::Offset;
-use esker_wire::batch::{Batch, split};
+use esker_wire::batch::split;
 
 use super::{Chunk, ColdReader, ReadError, Source};
 use crate::gateway::Gateway;
@@ -55,13 +55,24 @@ impl PartitionReader {
         mut span: Range<Offset>,
         bytes_max: usize,
     ) -> Result<Option<Vec<CachedEntry>>, ReadError> {
+        self.next_after_gap(gateway, handle, &mut span, bytes_max).await
+    }
+
+    /// Like [`PartitionReader::next`], and moves the start of `span` past the offsets that hold no record.
+    pub async fn next_after_gap(
+        &mut self,
+        gateway: &Arc<Gateway>,
+        handle: &Arc<Handle>,
+        span: &mut Range<Offset>,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<CachedEntry>>, ReadError> {
         while !span.is_empty() {
             match self.read(gateway, handle, span.clone(), bytes_max).await? {
-                // Some clients that get nothing but the places of records ask for them again, and again.
-                Chunk::Entries(entries) if is_hole(&entries, span.start) => {
-                    span.start = entries.last().map_or(span.end, |last| last.end_offset);
+                Chunk::Entries(entries) => {
+                    if skip_gap(&entries, &mut span.start) {
+                        return Ok(Some(entries));
+                    }
                 }
-                Chunk::Entries(entries) => return Ok(Some(entries)),
                 Chunk::Lost { to, .. } => span.start = to,
                 Chunk::End => break,
             }
@@ -70,11 +81,24 @@ impl PartitionReader {
     }
 }
 
-/// Compaction has left no record from `offset` on.
-fn is_hole(entries: &[CachedEntry], offset: Offset) -> bool {
-    let batches = |entry: &CachedEntry| split(entry.batches.clone(), false);
-    let has_records = |batch: Result<Batch, _>| {
-        batch.map_or(true, |batch: Batch| batch.count() > 0 && batch.header().end_offset() > offset)
-    };
-    entries.iter().all(|entry| entry.compacted && !batches(entry).any(has_records))
+/// Moves `offset` past what compaction emptied, to the first batch with records. False: the entries hold none, and `offset` is
+/// at their end.
+///
+/// Some clients do not advance over a fetch response that holds only empty batches, so a response must not begin with one.
+pub fn skip_gap<'a>(entries: impl IntoIterator<Item = &'a CachedEntry>, offset: &mut Offset) -> bool {
+    for entry in entries {
+        if !entry.compacted {
+            return true;
+        }
+        for batch in split(entry.batches.clone(), false) {
+            // The caller reports a batch that does not parse.
+            let Ok(batch) = batch else { return true };
+            if batch.count() > 0 && batch.header().end_offset() > *offset {
+                *offset = batch.header().base_offset.max(*offset);
+                return true;
+            }
+        }
+        *offset = entry.end_offset.max(*offset);
+    }
+    false
 }

@@ -58,6 +58,23 @@ const CLUSTER: ClusterId = ClusterId([0xc1; 16]);
 
 impl World {
     pub async fn new(bookies: u64, quorum: Quorum) -> Self {
+        let init = InitCluster {
+            id: CLUSTER,
+            quorum,
+            auto_create_topics: false,
+            default_partitions: 1,
+            version: esker_metadata_core::VERSION_MAX,
+        };
+        let mut world = Self::without_nodes(vec![Command::InitCluster(init)]);
+        for id in 1..=bookies {
+            world.disks.push(Disk::new(Member { bookie: BookieId(id), instance: InstanceId([id as u8; 16]) }));
+            world.start_bookie(id).await;
+        }
+        world
+    }
+
+    /// Only the metadata, which `commands` bootstrap or restore.
+    pub fn without_nodes(commands: Vec<Command>) -> Self {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let folder = tempfile::tempdir().expect("a temporary folder");
         let key = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned(), "localhost".to_owned()])
@@ -69,18 +86,11 @@ impl World {
         // The gateways' clocks are real.
         let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock");
         store.advance_wall(since.as_millis() as i64);
-        let init = InitCluster {
-            id: CLUSTER,
-            quorum,
-            auto_create_topics: false,
-            default_partitions: 1,
-            version: esker_metadata_core::VERSION_MAX,
-        };
-        store.apply(vec![Command::InitCluster(init)]);
+        store.apply(commands);
         let cancel = CancellationToken::new();
         let assigning = Arc::default();
         tokio::spawn(control(store.clone(), Arc::clone(&assigning), cancel.clone()));
-        let mut world = Self {
+        Self {
             store,
             gateways: BTreeMap::new(),
             disks: Vec::new(),
@@ -91,12 +101,7 @@ impl World {
             boots: 0,
             assigning,
             _controller: cancel.drop_guard(),
-        };
-        for id in 1..=bookies {
-            world.disks.push(Disk::new(Member { bookie: BookieId(id), instance: InstanceId([id as u8; 16]) }));
-            world.start_bookie(id).await;
         }
-        world
     }
 
     pub async fn start_bookie(&mut self, id: u64) {

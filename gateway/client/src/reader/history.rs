@@ -154,7 +154,8 @@ impl Reader {
                     self.direct = Some(direct);
                     return Ok(true);
                 }
-                Found::Lost(from, to) if self.config.skip_lost && to > next => {
+                // A range that ends at the high watermark is left to the gateway, whose push reports that the end is reached.
+                Found::Lost(from, to) if self.config.skip_lost && to > next && to != self.high_watermark => {
                     self.lost.push(OffsetRange { from, to });
                     self.next = Some(to);
                 }
