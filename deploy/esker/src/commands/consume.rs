@@ -80,11 +80,13 @@ struct Item {
 }
 
 async fn pump(mut reader: Reader, partition: u32, life: u64, to: mpsc::Sender<Item>) {
-    while let Some(fetched) = reader.next().await {
-        let failed = fetched.as_ref().is_err_and(|error| !error.retryable());
+    loop {
+        let fetched = reader.next().await;
         for range in reader.take_lost() {
             eprintln!("partition {partition}: records {} to {} (exclusive) are lost for good", range.from, range.to);
         }
+        let Some(fetched) = fetched else { break };
+        let failed = fetched.as_ref().is_err_and(|error| !error.retryable());
         if let Err(error) = &fetched
             && error.retryable()
         {
