@@ -40,6 +40,7 @@ impl Service for Internal {
                 opcode::gateway::OPEN_BYTES if role == Role::Gateway => {
                     decode(&frame).map(|request| frame.answer(&owners::own(&self.gateway, &request)))
                 }
+                opcode::gateway::NEXT_RECORDS if role == Role::Gateway => self.next_records(&frame).await,
                 opcode::gateway::TRANSACTION if role == Role::Gateway => self.transaction(&frame).await,
                 opcode::gateway::NOTE if role == Role::Gateway => self.note(&frame).await,
                 opcode::gateway::LOAD if role == Role::Metadata => Ok(frame.answer(&self.load())),
@@ -53,6 +54,7 @@ impl Service for Internal {
                 | opcode::gateway::CONSUMED
                 | opcode::gateway::STATE_TRANSFER
                 | opcode::gateway::OPEN_BYTES
+                | opcode::gateway::NEXT_RECORDS
                 | opcode::gateway::TRANSACTION
                 | opcode::gateway::NOTE
                 | opcode::gateway::LOAD
@@ -70,6 +72,11 @@ impl Service for Internal {
 impl Internal {
     fn load(&self) -> GatewayLoad {
         self.gateway.meter.measure(&self.gateway.handles, self.gateway.config.append.rate_max.0)
+    }
+
+    async fn next_records(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {
+        let request = decode(frame)?;
+        Ok(frame.answer(&owners::own_next_records(&self.gateway, request).await))
     }
 
     async fn note(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {

@@ -1,21 +1,26 @@
 //! What owners know of their partitions, and metadata does not yet: of open segments.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use esker_metadata_core::State;
-use esker_types::moves::{OpenBytesAnswer, OpenBytesRequest};
+use esker_types::moves::{NextRecord, NextRecordsAnswer, NextRecordsRequest, OpenBytesAnswer, OpenBytesRequest};
 use esker_types::{Offset, PartitionId, Role, SessionId, opcode};
 use futures_util::stream::{self, StreamExt};
+use tokio::time::Instant;
 
 use crate::gateway::Gateway;
 use crate::partition::News;
+use crate::read::next_record;
 use crate::shard::transfers::internal_address;
 
 /// A gateway that is silent for longer tells nothing.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Gateways asked at once.
 const PARALLEL: usize = 32;
+/// Partitions that one request for next records reads at once.
+const SEARCHES: usize = 8;
 
 /// Bytes of open segments, of these partitions, as far as their owners answer.
 pub async fn open_bytes(gateway: &Gateway, partitions: &[PartitionId]) -> BTreeMap<PartitionId, u64> {
@@ -48,6 +53,60 @@ pub fn own(gateway: &Gateway, request: &OpenBytesRequest) -> OpenBytesAnswer {
         bytes: partitions.clone().map(bytes).collect(),
         ends: partitions.map(|id| end(id).unwrap_or(0)).collect(),
     }
+}
+
+/// The next record that a consumer receives at each of these offsets, as far as the leaders respond.
+pub async fn next_records(
+    gateway: &Arc<Gateway>,
+    positions: &[(PartitionId, Offset)],
+) -> Vec<((PartitionId, Offset), NextRecord)> {
+    let mut by_leader: BTreeMap<SessionId, NextRecordsRequest> = BTreeMap::new();
+    gateway.view.read(|state| {
+        for (id, offset) in positions {
+            let record = state.partition(*id).filter(|record| state.has_live_owner(record));
+            let Some(leader) = record.and_then(|record| record.owner.as_ref()) else { continue };
+            let request = by_leader.entry(leader.session).or_default();
+            request.partitions.push(id.0);
+            request.offsets.push(*offset);
+        }
+    });
+    let requests = by_leader.into_iter().map(|(leader, request)| request_next_records(gateway, leader, request));
+    stream::iter(requests).buffer_unordered(PARALLEL).concat().await
+}
+
+async fn request_next_records(
+    gateway: &Arc<Gateway>,
+    leader: SessionId,
+    request: NextRecordsRequest,
+) -> Vec<((PartitionId, Offset), NextRecord)> {
+    let answer = match internal_address(&gateway.view, leader) {
+        _ if gateway.session() == Some(leader) => own_next_records(gateway, request.clone()).await,
+        Some(address) => {
+            let opcode = opcode::gateway::NEXT_RECORDS;
+            gateway.peers.ask(&address, Role::Gateway, opcode, &request, PATIENCE).await.unwrap_or_else(|error| {
+                tracing::debug!(%address, %error, "a leader did not report the next records of consumer groups");
+                NextRecordsAnswer::default()
+            })
+        }
+        None => NextRecordsAnswer::default(),
+    };
+    request.partitions.into_iter().map(PartitionId).zip(request.offsets).zip(answer.records).collect()
+}
+
+/// The leader's side of [`next_records`]. A search that fails or takes too long reports no progress.
+pub async fn own_next_records(gateway: &Arc<Gateway>, request: NextRecordsRequest) -> NextRecordsAnswer {
+    let deadline = Instant::now() + PATIENCE / 2;
+    let positions = request.partitions.into_iter().map(PartitionId).zip(request.offsets);
+    let searches = positions.map(|(id, offset)| async move {
+        search(gateway, id, offset, deadline).await.unwrap_or(NextRecord { offset, found: false })
+    });
+    NextRecordsAnswer { records: stream::iter(searches).buffered(SEARCHES).collect().await }
+}
+
+async fn search(gateway: &Arc<Gateway>, id: PartitionId, offset: Offset, deadline: Instant) -> Option<NextRecord> {
+    let handle = gateway.handles.get(id).filter(|_| Instant::now() < deadline)?;
+    let news = Some(handle.news()).filter(News::is_ready)?;
+    tokio::time::timeout_at(deadline, next_record(gateway, &handle, news, offset)).await.ok()?.ok()
 }
 
 async fn ask_owners(gateway: &Gateway, partitions: &[PartitionId]) -> Vec<(Vec<PartitionId>, OpenBytesAnswer)> {

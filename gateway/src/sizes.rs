@@ -10,7 +10,6 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::registry::Registry;
 
-use crate::admin::stored::{in_objects, on_bookies};
 use crate::partition::Handles;
 use crate::usage::{Family, largest};
 
@@ -43,8 +42,8 @@ impl Collector for Sizes {
         for handle in self.handles.all() {
             // One look each: updates of the metadata need not wait for all of them.
             let sizes = self.view.read(|state| {
-                let record = state.partition(handle.id)?;
-                Some([on_bookies(state, record).saturating_add(handle.open_bytes()), in_objects(state, record)])
+                let stored = state.stored(state.partition(handle.id)?);
+                Some([stored.on_bookies.saturating_add(handle.open_bytes()), stored.in_objects])
             });
             let [bookies, objects] = topics.entry(handle.topic).or_insert([0u64; 2]);
             for (sum, size) in [bookies, objects].into_iter().zip(sizes.into_iter().flatten()) {

@@ -216,6 +216,12 @@ impl Oracle {
         }
     }
 
+    /// The records in the range that were acked or served.
+    pub fn records(&self, partition: PartitionId, offsets: Range<Offset>) -> impl Iterator<Item = (Offset, Value)> {
+        let seen = self.seen.range((partition, offsets.start)..(partition, offsets.end));
+        seen.map(|((_, offset), seen)| (*offset, seen.value))
+    }
+
     /// A reader or producer learned the high watermark from the partition's owner of that epoch.
     pub fn high_watermark(&mut self, partition: PartitionId, epoch: Epoch, offset: Offset) {
         let high = self.high_watermarks.entry((partition, epoch)).or_default();

@@ -9,6 +9,7 @@ use esker_bookie_core::recovery::RecoveryLimits;
 use esker_gateway_core::partition::{Config, Settings};
 use esker_types::Quorum;
 
+use crate::expiry::KEEP_MS;
 use crate::machines::{MakeMachine, groups};
 use crate::objects::ObjectsPlan;
 use crate::rng::Rng;
@@ -187,6 +188,8 @@ pub const WITH_MACHINES: u64 = 1 << 33;
 pub const WITH_TRANSACTIONS: u64 = 1 << 34;
 /// And from here on owners put one segment in the place of others.
 pub const WITH_REWRITES: u64 = 1 << 35;
+/// From here on there is a bucket, retention by time, and timestamps in no order.
+pub const WITH_EXPIRY: u64 = 1 << 40;
 
 const QUORUMS: [(u8, u8); 6] = [(1, 1), (2, 2), (3, 2), (3, 3), (4, 3), (5, 3)];
 
@@ -237,6 +240,7 @@ impl Plan {
         plan.lean(&mut rng);
         match seed {
             ..WITH_BUCKET => {}
+            WITH_EXPIRY.. => plan.add_expiry(&mut Rng::new(seed ^ 0x0e8b_12e5)),
             WITH_BUCKET..WITH_MACHINES => plan.add_objects(&mut Rng::new(seed ^ 0x0b1e_c700_a11d)),
             WITH_MACHINES..WITH_TRANSACTIONS => plan.add_machine(),
             WITH_TRANSACTIONS..WITH_REWRITES => plan.add_transactions(&mut Rng::new(seed ^ 0x7a_25ac_7105)),
@@ -249,6 +253,14 @@ impl Plan {
     fn add_machine(&mut self) {
         self.machine = Some(groups);
         self.faults = self.faults.without(Fault::Retention).without(Fault::TopicDelete);
+        self.steady = false;
+    }
+
+    /// Only retention by time and the nemesis delete records, so each deletion can be checked.
+    fn add_expiry(&mut self, rng: &mut Rng) {
+        self.add_objects(rng);
+        self.objects = self.objects.map(|objects| ObjectsPlan { keep_bytes: None, keep_ms: Some(KEEP_MS), ..objects });
+        self.segment_bytes = self.segment_bytes.min(2_000);
         self.steady = false;
     }
 
@@ -435,7 +447,7 @@ impl Plan {
             quorum: self.quorum,
             segment_bytes: self.segment_bytes,
             segment_ms: None,
-            retention_ms: None,
+            retention_ms: self.objects.and_then(|objects| objects.keep_ms).map(i64::unsigned_abs),
             retention_bytes: None,
             rolls_at_once: 0,
         }

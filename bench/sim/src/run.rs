@@ -8,6 +8,7 @@ use esker_types::{ClusterId, Rules, Time, TopicId};
 
 use crate::bookie::Bookie;
 use crate::client::{Producer, Reader};
+use crate::expiry::Expiry;
 use crate::gateway::Gateway;
 use crate::machines::Asker;
 use crate::metadata::Metadata;
@@ -78,6 +79,7 @@ impl<R: Rules> World<R> {
             trace: Trace::new(print),
             cases: Sometimes::default(),
             oracle: Oracle::default(),
+            expiry: Expiry::default(),
             network,
             metadata: Metadata::default(),
             bookies,

@@ -84,6 +84,8 @@ cases! {
     MessageDuplicated,
     MemberGoneForGood,
     Retention,
+    /// Retention by time deleted records.
+    Expired,
     TopicDeleted,
     OwnerStorm,
     ReadServed,

@@ -12,6 +12,7 @@ use esker_wire::batch::Batch;
 
 use crate::bookie::{Bookie, Journaled};
 use crate::client::{Fetched, Producer, Reader};
+use crate::expiry::Expiry;
 use crate::gateway::Gateway;
 use crate::machines::{Asked, Asker as MachineAsker, Told};
 use crate::metadata::{Asker, Metadata};
@@ -264,6 +265,7 @@ pub struct World<R: Rules> {
     pub trace: Trace,
     pub cases: Sometimes,
     pub oracle: Oracle,
+    pub expiry: Expiry,
     pub network: Network,
     pub metadata: Metadata<R>,
     pub bookies: Vec<Bookie<R>>,

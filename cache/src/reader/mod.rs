@@ -9,7 +9,7 @@ mod source;
 
 use std::sync::Arc;
 
-use esker_cache_core::manifest::{self, LeafEntry, Need, PAGE_RAW_MAX, Page, PageRef, RootPage, root_ref};
+use esker_cache_core::manifest::{self, LeafEntry, LoadedPages, Need, PAGE_RAW_MAX, Page, PageRef, RootPage, root_ref};
 use esker_cache_core::object::{Block, Codec, Footer, Identity, unpack_block};
 use esker_metadata_core::{ObjectPlace, RootPlace};
 use esker_types::units::ByteCount;
@@ -77,7 +77,7 @@ impl Reader {
     /// # Errors
     /// Those of the store; `Damaged` if a page is not what it should be.
     pub async fn segment_at(&self, root: &RootPlace, offset: Offset, by: For) -> Result<Option<LeafEntry>, Error> {
-        self.ask(root, by, |page, pages| manifest::segment_at(page, offset, &pages)).await
+        self.ask(root, by, |page, pages| manifest::segment_at(page, offset, pages)).await
     }
 
     /// The first segment with a record at or after `timestamp`, ms, of those that end above `log_start`.
@@ -91,7 +91,7 @@ impl Reader {
         log_start: Offset,
         by: For,
     ) -> Result<Option<LeafEntry>, Error> {
-        self.ask(root, by, |page, pages| manifest::segment_at_time(page, timestamp, log_start, &pages)).await
+        self.ask(root, by, |page, pages| manifest::segment_at_time(page, timestamp, log_start, pages)).await
     }
 
     /// Up to `limit` segments that hold offsets of [from, to), oldest first.
@@ -106,33 +106,41 @@ impl Reader {
         limit: usize,
         by: For,
     ) -> Result<Vec<LeafEntry>, Error> {
-        self.ask(root, by, |page, pages| manifest::overlapping(page, from, to, limit, &pages)).await
+        self.ask(root, by, |page, pages| manifest::overlapping(page, from, to, limit, pages)).await
     }
 
-    /// Puts a question to the manifest, fetching each page that it turns out to need.
+    /// Runs a lookup, and repeats it with each manifest page that it turns out to need.
+    ///
+    /// # Errors
+    /// As [`Reader::segment_at`].
+    pub async fn lookup<T>(&self, by: For, find: impl Fn(&LoadedPages) -> Result<T, Need>) -> Result<T, Error> {
+        let mut loaded = LoadedPages::default();
+        loop {
+            let of = match find(&loaded) {
+                Ok(found) => return Ok(found),
+                Err(Need(of)) => of,
+            };
+            if loaded.count() > PAGES_MAX {
+                return Err(damaged(&of, "more pages than any manifest has"));
+            }
+            if !loaded.insert(of.key, self.page(&of, by).await?) {
+                return Err(damaged(&of, "the page is of the wrong kind for its place in the manifest"));
+            }
+        }
+    }
+
+    /// A lookup in one manifest alone.
     async fn ask<T>(
         &self,
         root: &RootPlace,
         by: For,
-        question: impl Fn(&RootPage, PagesAtHand<'_>) -> Result<T, Need>,
+        question: impl Fn(&RootPage, &LoadedPages) -> Result<T, Need>,
     ) -> Result<T, Error> {
-        let top = root_ref(root);
-        let page = self.page(&top, by).await?;
-        let Page::Root(page) = &*page else { return Err(damaged(&top, "a page of another kind is the root")) };
-        let mut at_hand: Vec<(PageRef, Arc<Page>)> = Vec::new();
-        loop {
-            let answer = question(page, &|of: &PageRef| {
-                at_hand.iter().find(|(held, _)| held.key == of.key).map(|(_, page)| page.clone())
-            });
-            match answer {
-                Ok(found) => return Ok(found),
-                Err(Need(of)) if at_hand.len() < PAGES_MAX => {
-                    let page = self.page(&of, by).await?;
-                    at_hand.push((of, page));
-                }
-                Err(Need(of)) => return Err(damaged(&of, "more pages than any manifest has")),
-            }
-        }
+        self.lookup(by, |pages| match &*manifest::root_page(root, pages)? {
+            Page::Root(page) => question(page, pages),
+            _ => Err(Need(root_ref(root))),
+        })
+        .await
     }
 
     /// One page of a manifest, verified.
@@ -223,8 +231,6 @@ impl Reader {
         Arc::new(Located::new(self.inner.store.clone(), self.identity(place), segment, footer, by.class()))
     }
 }
-
-type PagesAtHand<'a> = &'a dyn Fn(&PageRef) -> Option<Arc<Page>>;
 
 fn damaged(of: &PageRef, why: &str) -> Error {
     Error::new(Kind::Damaged, "read", of.key.to_string(), why)

@@ -3,7 +3,7 @@ use esker_types::{Offset, opcode::client as op};
 use esker_wire::native::{
     AlterTopic, Check, Checked, ClusterStatus, CreateTopic, CreatedTopic, DeleteRecords, DeleteTopic, DeletedRecords,
     Done, DrainNode, Drained, ForceClose, ForceClosePlan, ForceClosed, ForgetNode, GetClusterStatus, GetMetadata,
-    GetPlan, KeyValue, ListOffsets, ListSegments, ListedOffsets, ListedSegments, Metadata, MovePartition,
+    GetPlan, KeyValue, ListOffsets, ListSegments, ListedOffsets, ListedSegments, LogOffsets, Metadata, MovePartition,
     MovedPartition, PartitionName, PlanForceClose, SegmentInfo, SweepBucket, SweptBucket, TopicInfo,
 };
 
@@ -110,6 +110,12 @@ impl Admin {
 
     /// The offset that a start stands for, and the ends of the log.
     pub async fn list_offsets(&self, topic: &str, partition: u32, at: Start) -> Result<ListedOffsets, Error> {
+        let request = ListOffsets { partition: name(topic, partition), at: Some(at.position()) };
+        self.owner(topic, partition, Call::new("list offsets", op::CALL_LIST_OFFSETS, &request)).await
+    }
+
+    /// Like [`Admin::list_offsets`], and also returns the lost ranges, which [`LogOffsets::lag`] leaves out.
+    pub async fn log_offsets(&self, topic: &str, partition: u32, at: Start) -> Result<LogOffsets, Error> {
         let request = ListOffsets { partition: name(topic, partition), at: Some(at.position()) };
         self.owner(topic, partition, Call::new("list offsets", op::CALL_LIST_OFFSETS, &request)).await
     }

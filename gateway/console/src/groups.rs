@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use esker_client::native::{CommittedOffset, DescribedGroup, GroupMember, ListedOffsets};
+use esker_client::native::{CommittedOffset, DescribedGroup, GroupMember, LogOffsets};
 use esker_client::{Admin, Error, ErrorCode, Start};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
@@ -16,16 +16,16 @@ pub struct Place {
     pub partition: i32,
     pub committed: Option<CommittedOffset>,
     /// Where the log begins and ends. None: the topic or partition is no more.
-    pub log: Option<ListedOffsets>,
+    pub log: Option<LogOffsets>,
     /// Who reads it, by its place among the group's members.
     pub member: Option<usize>,
 }
 
 impl Place {
-    /// Records behind the committed offset, those that retention has deleted not counted. None: nothing is committed.
+    /// Records after the committed offset, without deleted and lost ones. None: nothing is committed.
     pub fn lag(&self) -> Option<i64> {
         let (committed, log) = (self.committed.as_ref()?, self.log.as_ref()?);
-        Some(log.high_watermark.saturating_sub(committed.offset.max(log.log_start)).max(0))
+        Some(log.lag(committed.offset))
     }
 }
 
@@ -55,13 +55,13 @@ fn held(member: &GroupMember) -> impl Iterator<Item = (&str, i32)> {
 }
 
 /// Where a partition begins and ends; None if it is no more.
-pub async fn ends(admin: &Admin, topic: &str, partition: i32) -> Result<Option<ListedOffsets>, Error> {
+pub async fn ends(admin: &Admin, topic: &str, partition: i32) -> Result<Option<LogOffsets>, Error> {
     at(admin, topic, partition, Start::Latest).await
 }
 
-async fn at(admin: &Admin, topic: &str, partition: i32, start: Start) -> Result<Option<ListedOffsets>, Error> {
+async fn at(admin: &Admin, topic: &str, partition: i32, start: Start) -> Result<Option<LogOffsets>, Error> {
     let Ok(index) = u32::try_from(partition) else { return Ok(None) };
-    match admin.list_offsets(topic, index, start).await {
+    match admin.log_offsets(topic, index, start).await {
         Ok(listed) => Ok(Some(listed)),
         Err(error) if matches!(error.code(), Some(ErrorCode::UnknownTopic | ErrorCode::UnknownPartition)) => Ok(None),
         Err(error) => Err(error),

@@ -47,10 +47,10 @@ pub async fn read(client: &Client, topic: &str, partition: u32, at: At, count: u
     let late = |_| Trouble::new(axum::http::StatusCode::GATEWAY_TIMEOUT, "the records did not come in time; try again");
     let turn = timeout_at(deadline, READING.acquire()).await.map_err(late)?.expect("nobody closes it");
     let start = if let At::From(start) = at { start } else { Start::Latest };
-    let ends = client.admin().list_offsets(topic, partition, start).await?;
+    let ends = client.admin().log_offsets(topic, partition, start).await?;
     let count = count.clamp(1, RECORDS_MAX);
     let from = match at {
-        At::Newest => ends.high_watermark.saturating_sub(count as i64),
+        At::Newest => ends.before_end(count as i64),
         At::From(_) => ends.offset,
     };
     let from = from.clamp(ends.log_start.min(ends.high_watermark), ends.high_watermark);

@@ -91,7 +91,7 @@ macro_rules! apis {
 apis! {
     Produce 0 produce 3..=13 flexible 9;
     Fetch 1 fetch 4..=17 flexible 12;
-    ListOffsets 2 list_offsets 1..=10 flexible 6;
+    ListOffsets 2 list_offsets 1..=11 flexible 6;
     Metadata 3 metadata 0..=13 flexible 9;
     OffsetCommit 8 offset_commit 1..=9 flexible 8;
     OffsetFetch 9 offset_fetch 1..=9 flexible 6;

@@ -6,8 +6,8 @@ use esker_types::TopicId;
 use esker_types::error::ErrorInfo;
 use esker_wire::native::{Amounts, Bill, BillRow, GetBill};
 
+use super::Caller;
 use super::usage::{Page, records};
-use super::{Caller, stored};
 use crate::auth::Resource;
 use crate::usage::Lately;
 
@@ -33,11 +33,11 @@ pub async fn get(caller: Caller<'_>, request: GetBill) -> Result<Bill, ErrorInfo
 fn row(state: &State, topic: &TopicRecord, page: &Page, lately: &Lately) -> BillRow {
     let on_disks = |record: &PartitionRecord| {
         let copies = record.open.as_ref().map_or(0, |open| open.members.len() as u64);
-        stored::on_disks(state, record) + copies * page.open_bytes(record)
+        state.stored(record).on_disks + copies * page.open_bytes(record)
     };
     let amounts = Amounts {
         disk_bytes: records(state, topic).map(on_disks).sum(),
-        bucket_bytes: records(state, topic).map(|record| stored::compressed(state, record)).sum(),
+        bucket_bytes: records(state, topic).map(|record| state.stored(record).compressed).sum(),
         ..in_a_month(lately, topic.id)
     };
     BillRow { topic: topic.name.clone(), amounts }

@@ -14,7 +14,7 @@ use esker_wire::native::{
     MetadataNodeStatus,
 };
 
-use super::{Caller, quorum, stored};
+use super::{Caller, quorum};
 use crate::auth::Resource;
 use crate::gateway::addresses;
 use crate::owners;
@@ -142,8 +142,8 @@ fn describe(state: &State) -> ClusterStatus {
         topics: summary.topics,
         partitions: summary.partitions,
         ownerless: summary.ownerless,
-        bookie_bytes: state.partitions().map(|record| stored::on_bookies(state, record)).sum(),
-        object_bytes: state.partitions().map(|record| stored::in_objects(state, record)).sum(),
+        bookie_bytes: state.partitions().map(|record| state.stored(record).on_bookies).sum(),
+        object_bytes: state.partitions().map(|record| state.stored(record).in_objects).sum(),
         degraded_segments: state.wanting_copies(),
         warnings,
         conditions: Vec::new(),

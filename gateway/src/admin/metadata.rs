@@ -108,8 +108,8 @@ impl Page {
                     epoch: record.epoch.0,
                     owner: owner.map_or(0, |owner| owner.gateway.0),
                     log_start: record.log_start,
-                    segments: u32::try_from(state.chain(*id).count()).unwrap_or(u32::MAX)
-                        + u32::from(record.open.is_some()),
+                    segments: u32::try_from(state.stored(record).segments + u64::from(record.open.is_some()))
+                        .unwrap_or(u32::MAX),
                 })
             })
             .collect();

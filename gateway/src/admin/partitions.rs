@@ -36,23 +36,24 @@ pub async fn init_producer(
     Ok(native::InitializedProducer { producer_id, epoch: 0 })
 }
 
-pub async fn list_offsets(
-    caller: Caller<'_>,
-    request: native::ListOffsets,
-) -> Result<native::ListedOffsets, ErrorInfo> {
+pub async fn list_offsets(caller: Caller<'_>, request: native::ListOffsets) -> Result<native::LogOffsets, ErrorInfo> {
     let gateway = caller.gateway;
     let record = caller.resolve(request.partition.as_ref(), Operation::Describe).await?;
     let at = request.at.ok_or_else(|| ErrorInfo::new(ErrorCode::InvalidRequest, "the request names no position"))?;
     let handle = gateway.owned(record.id).await?;
     let news = gateway.recovered(&handle, READY_WAIT).await?;
     let found = find_position(gateway, &handle, news, at).await?;
-    Ok(native::ListedOffsets {
+    let listed = native::ListedOffsets {
         offset: found.offset,
         timestamp_ms: found.timestamp_ms,
         log_start: news.log_start,
         high_watermark: news.high_watermark,
         epoch: news.epoch.0,
-    })
+    };
+    // The record above can be older than the recovery that declared a range lost.
+    let record = gateway.view.read(|state| state.partition(record.id).cloned()).unwrap_or(record);
+    let lost = record.lost.iter().map(|lost| native::OffsetRange { from: lost.from, to: lost.to });
+    Ok(native::LogOffsets::new(listed, lost.collect()))
 }
 
 pub async fn delete_records(

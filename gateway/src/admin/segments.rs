@@ -1,13 +1,15 @@
+use esker_metadata_core::index::{Segment, Source};
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{ClosedSegment, OpenSegment, PartitionRecord, State};
+use esker_metadata_core::{OpenSegment, PartitionRecord, State};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Member, PartitionId};
 use esker_wire::native::{ListSegments, ListedSegments, SegmentCursor, SegmentInfo, SegmentState};
 
-use super::{Caller, folded};
+use super::Caller;
 use crate::auth::Resource;
 use crate::gateway::{Gateway, unknown_topic};
 use crate::owners;
+use crate::read::lookup;
 
 /// Segments in one answer: some 200 bytes each.
 const SEGMENTS_MAX: usize = 2_000;
@@ -22,18 +24,13 @@ pub async fn list(caller: Caller<'_>, request: ListSegments) -> Result<ListedSeg
     let mut segments = Vec::new();
     for (index, id) in wanted {
         let first = if index == from.partition { from.n } else { 0 };
-        let (record, chain) = gateway.view.read(|state| {
-            let record = state.partition(id).cloned();
-            let bytes = open_bytes.get(&id).copied().unwrap_or(0);
-            let chain = record.as_ref().map(|record| of_partition(gateway, state, record, index, bytes));
-            (record, chain.unwrap_or_default())
-        });
-        let Some(record) = record else { continue };
-        let below = chain.first().map_or(record.next_n, |s| s.n);
+        let Some(all) = gateway.view.read(|state| state.index(id)) else { continue };
         let limit = SEGMENTS_MAX + 1 - segments.len().min(SEGMENTS_MAX);
-        let old = folded::entries(gateway, &record, first, below, limit).await?;
-        segments.extend(old.iter().map(|entry| folded::info(entry, index)));
-        segments.extend(chain.into_iter().filter(|s| s.n >= first));
+        let closed = lookup(gateway, |pages| all.closed_from_ordinal(first, limit, pages)).await?;
+        let bytes = open_bytes.get(&id).copied().unwrap_or(0);
+        let listed =
+            gateway.view.read(|state| of_partition(gateway, state, all.record(), &closed, (index, first), bytes));
+        segments.extend(listed.into_iter().filter(|s| s.n >= first));
         if segments.len() > SEGMENTS_MAX {
             break;
         }
@@ -58,21 +55,25 @@ fn wanted(state: &State, request: &ListSegments, from: u32) -> Result<Vec<(u32, 
     Ok(range.filter_map(|index| Some((index, *topic.partitions.get(index as usize)?))).collect())
 }
 
-/// In the order of offsets, which is the order of `n`; a lost range carries the `n` of the segment behind it.
+/// The `closed` segments, which begin at ordinal `first`, with the open one and the lost ranges. In the order of offsets, which is
+/// the order of `n`; a lost range carries the `n` of the segment after it.
 fn of_partition(
     gateway: &Gateway,
     state: &State,
     record: &PartitionRecord,
-    index: u32,
+    closed: &[Segment],
+    (index, first): (u32, u64),
     open_bytes: u64,
 ) -> Vec<SegmentInfo> {
-    let mut segments: Vec<SegmentInfo> = state.chain(record.id).map(|s| closed(state, s, index)).collect();
+    let mut segments: Vec<SegmentInfo> = closed.iter().map(|s| closed_segment(state, record, s, index)).collect();
     segments.extend(record.open.iter().map(|open| {
         let news = gateway.handles.get(record.id).map(|handle| handle.news()).filter(|news| news.is_ready());
         let end_offset = news.map_or(-1, |news| news.high_watermark);
         SegmentInfo { bytes: open_bytes, ..open_segment(state, open, index, end_offset) }
     }));
-    for lost in &record.lost {
+    // Ranges before the first of these segments are on earlier pages.
+    let from = if first == 0 { 0 } else { segments.first().map_or(record.next_offset, |s| s.base_offset) };
+    for lost in record.lost.iter().filter(|lost| lost.to >= from) {
         let at = segments.partition_point(|s| s.base_offset < lost.to);
         let n = segments.get(at).map_or(record.next_n, |s| s.n);
         let gap = SegmentInfo {
@@ -90,25 +91,29 @@ fn of_partition(
     segments
 }
 
-fn closed(state: &State, segment: &ClosedSegment, index: u32) -> SegmentInfo {
-    let kept = state.partition(segment.segment.partition).is_none_or(|p| segment.segment.n >= p.copies_from);
-    SegmentInfo {
+fn closed_segment(state: &State, record: &PartitionRecord, segment: &Segment, index: u32) -> SegmentInfo {
+    let info = SegmentInfo {
         partition: index,
-        n: segment.segment.n,
+        n: segment.n,
         state: SegmentState::Closed as i32,
-        epoch: segment.seg_epoch.0,
+        epoch: segment.epoch.0,
         base_offset: segment.base_offset,
         end_offset: segment.end_offset,
         bytes: segment.bytes,
-        bookies: if kept { names(state, &segment.holders) } else { Vec::new() },
-        in_objects: segment.object.is_some(),
-        object: segment.object.as_ref().map(|place| place.key.to_string()).unwrap_or_default(),
-        write_quorum: segment.quorum.write.into(),
-        ack_quorum: segment.quorum.ack.into(),
+        in_objects: segment.object().is_some(),
+        object: segment.object().map(|place| place.key.to_string()).unwrap_or_default(),
         first_ts_ms: segment.first_ts,
         max_ts_ms: segment.max_ts,
-        opened_ms: segment.opened.0,
         closed_ms: segment.closed.0,
+        ..SegmentInfo::default()
+    };
+    let Source::Row(row) = &segment.source else { return info };
+    SegmentInfo {
+        bookies: if segment.n >= record.copies_from { names(state, &row.holders) } else { Vec::new() },
+        write_quorum: row.quorum.write.into(),
+        ack_quorum: row.quorum.ack.into(),
+        opened_ms: row.opened.0,
+        ..info
     }
 }
 

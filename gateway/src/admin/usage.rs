@@ -11,7 +11,7 @@ use esker_types::error::ErrorInfo;
 use esker_types::usage::Flow;
 use esker_wire::native::{GetUsage, Usage, UsageBy, UsageName, UsageRow};
 
-use super::{Caller, stored};
+use super::Caller;
 use crate::auth::Resource;
 use crate::owners;
 use crate::usage::Seen;
@@ -61,8 +61,8 @@ async fn by_topic(caller: Caller<'_>, seen: &Seen, request: &GetUsage) -> (Vec<U
             flow: flows.fold(Flow::default(), |sum, flow| sum + *flow),
             gateway: String::new(),
             partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
-            bookie_bytes: records(state, topic).map(|of| stored::on_bookies(state, of) + page.open_bytes(of)).sum(),
-            object_bytes: records(state, topic).map(|of| stored::in_objects(state, of)).sum(),
+            bookie_bytes: records(state, topic).map(|of| state.stored(of).on_bookies + page.open_bytes(of)).sum(),
+            object_bytes: records(state, topic).map(|of| state.stored(of).in_objects).sum(),
             lag_records: seen.lags.get(&topic.name).copied(),
         }
     };

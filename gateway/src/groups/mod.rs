@@ -6,6 +6,7 @@ mod copied;
 mod copy;
 mod guest;
 mod lag;
+mod lag_meter;
 mod late;
 mod metrics;
 mod topic;

@@ -10,7 +10,6 @@ use esker_types::PartitionId;
 
 use super::partitions;
 use super::session::Session;
-use crate::admin::stored::{in_objects, on_bookies};
 use crate::auth::Resource;
 
 const BOOKIES: &str = "bookies";
@@ -50,12 +49,13 @@ pub fn describe(session: &Session, request: describe_log_dirs::Request) -> descr
             total_bytes: if total == 0 { -1 } else { shown(total / brokers) },
             usable_bytes: if total == 0 { -1 } else { shown(total.saturating_sub(used) / brokers) },
             ..tier(BOOKIES, &asked, |record| {
-                on_bookies(state, record).saturating_add(open.get(&record.id).copied().unwrap_or(0))
+                state.stored(record).on_bookies.saturating_add(open.get(&record.id).copied().unwrap_or(0))
             })
         };
         // A bucket has no end. What has nothing there is on bookies alone, also for tools that know one directory a replica.
-        let stored: Vec<_> = asked.iter().copied().filter(|(_, _, record)| in_objects(state, record) > 0).collect();
-        let objects = tier(OBJECTS, &stored, |record| in_objects(state, record));
+        let stored: Vec<_> =
+            asked.iter().copied().filter(|(_, _, record)| state.stored(record).in_objects > 0).collect();
+        let objects = tier(OBJECTS, &stored, |record| state.stored(record).in_objects);
         vec![bookies, objects]
     });
     describe_log_dirs::Response { results, ..Default::default() }

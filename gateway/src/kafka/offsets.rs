@@ -1,23 +1,23 @@
 //! ListOffsets: both ends, times (exact inside batches), the record with the largest timestamp, and where the tiers end.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use esker_kafka::{code, list_offsets};
+use esker_metadata_core::State;
+use esker_metadata_core::index::{NeedsManifest, NoManifest, SegmentIndex};
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{ClosedSegment, State};
 use esker_types::error::ErrorInfo;
-use esker_types::{ErrorCode, Offset, PartitionId};
-use esker_wire::native::Position;
+use esker_types::{Epoch, ErrorCode, Offset};
 use tokio::time::Instant;
 
 use super::errors;
 use super::partitions;
 use super::session::{Call, Session};
 use crate::auth::Resource;
-use crate::partition::{Handle, News};
-use crate::read::{Found, PartitionReader, find_position};
+use crate::gateway::Gateway;
+use crate::partition::Handle;
+use crate::read::{Found, at_max_timestamp, first_at_time, index_of};
 
 /// The isolation level of readers who see transactions whole or not at all.
 const COMMITTED: i8 = 1;
@@ -28,9 +28,17 @@ const LARGEST_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 /// The last record that is in the bucket, with all before it.
 const LATEST_TIERED: i64 = -5;
+/// The first record that is not in the bucket yet.
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// The words among timestamps, each with the first version that has it.
-const WORDS: [(i64, i16); 5] =
-    [(LATEST, 1), (EARLIEST, 1), (LARGEST_TIMESTAMP, 7), (EARLIEST_LOCAL, 8), (LATEST_TIERED, 9)];
+const WORDS: [(i64, i16); 6] = [
+    (LATEST, 1),
+    (EARLIEST, 1),
+    (LARGEST_TIMESTAMP, 7),
+    (EARLIEST_LOCAL, 8),
+    (LATEST_TIERED, 9),
+    (EARLIEST_PENDING_UPLOAD, 11),
+];
 
 /// How long a request waits for owners that are just taking over.
 const OWNER_WAIT: Duration = Duration::from_millis(500);
@@ -57,15 +65,12 @@ pub async fn answer(session: &Session, call: &Call, request: list_offsets::Reque
                 false => Err(ErrorInfo::new(ErrorCode::InvalidRequest, "the partition is named twice")),
             };
             partitions.push(match found {
-                Ok((found, news)) => list_offsets::Partition {
+                Ok(found) => list_offsets::Partition {
                     partition_index: asked.partition_index,
                     error_code: code::NONE,
                     timestamp: found.timestamp_ms,
                     offset: found.offset,
-                    leader_epoch: match found.offset {
-                        -1 => -1,
-                        _ => i32::try_from(news.epoch.0).unwrap_or(i32::MAX),
-                    },
+                    leader_epoch: found.leader_epoch,
                 },
                 Err(error) => list_offsets::Partition {
                     partition_index: asked.partition_index,
@@ -105,92 +110,50 @@ async fn find(
     topic: &str,
     asked: &list_offsets::RequestPartition,
     (committed, until): (bool, Instant),
-) -> Result<(Found, News), ErrorInfo> {
+) -> Result<Found, ErrorInfo> {
     session.demand(Operation::Describe, Resource::Topic(topic))?;
     let record = partitions::record(session, topic, asked.partition_index)?;
     let handle = partitions::owned(session, &record, until).await?;
-    let news = handle.news();
+    let (gateway, news) = (session.gateway(), handle.news());
     partitions::check_epoch(asked.current_leader_epoch, news)?;
     let end = if committed { news.last_stable } else { news.high_watermark };
-    let at = match asked.timestamp {
-        LATEST if committed => return Ok((Found { offset: end, timestamp_ms: -1 }, news)),
-        LATEST => Position::Latest(true),
-        EARLIEST => Position::Earliest(true),
-        EARLIEST_LOCAL | LATEST_TIERED => {
-            let tiers = session.gateway().view.read(|state| Tiers::of(state, handle.id));
-            let offset = match asked.timestamp {
-                EARLIEST_LOCAL => tiers.local_from.clamp(news.log_start, news.high_watermark),
-                _ => Some(tiers.in_bucket_to - 1).filter(|last| *last >= news.log_start).unwrap_or(-1),
-            };
-            return Ok((Found { offset, timestamp_ms: -1 }, news));
+    let index = || index_of(gateway, &handle, news);
+    let found = match asked.timestamp {
+        LATEST => return Ok(Found { leader_epoch: shown(news.epoch), ..Found::at(end) }),
+        EARLIEST => return index().map(|index| with_epoch(&index, index.log_start())),
+        EARLIEST_LOCAL => return index().map(|index| with_epoch(&index, index.local_start().min(news.high_watermark))),
+        LATEST_TIERED => {
+            let index = index()?;
+            index.tiered_end().map(|end| with_epoch(&index, end - 1))
         }
-        LARGEST_TIMESTAMP => match largest_timestamp(session, &handle, news).await? {
-            Some(time) if time >= 0 => Position::TimeMs(time),
-            // No record, or none with a time.
-            _ => return Ok((Found { offset: -1, timestamp_ms: -1 }, news)),
-        },
-        time => Position::TimeMs(time),
+        EARLIEST_PENDING_UPLOAD if is_offloaded(gateway, &handle) => {
+            let index = index()?;
+            Some(with_epoch(&index, index.skip_gaps(index.tiered_end().unwrap_or(0))))
+        }
+        EARLIEST_PENDING_UPLOAD => None,
+        LARGEST_TIMESTAMP => at_max_timestamp(gateway, &handle, news).await?,
+        time => first_at_time(gateway, &handle, news, time).await?,
     };
-    let by_time = matches!(at, Position::TimeMs(_));
-    let found = find_position(session.gateway(), &handle, news, at).await?;
-    // Kafka has no offset to give where no record is late enough; ours would be the end.
-    let none = by_time && found.timestamp_ms < 0 && found.offset >= news.high_watermark;
-    let none = none || (by_time && found.offset >= end);
-    Ok((if none { Found { offset: -1, timestamp_ms: -1 } } else { found }, news))
+    // As in Kafka, a record that the client cannot fetch yet is not found.
+    Ok(found.filter(|found| found.offset < end).unwrap_or(Found::at(-1)))
 }
 
-/// Which records of a partition are where, as metadata has it.
-struct Tiers {
-    /// All from here on are on bookies.
-    local_from: Offset,
-    /// All before this are in the bucket. Exclusive; 0 = none is.
-    in_bucket_to: Offset,
+/// The offset with the leader epoch of its segment. Clients do not need the epoch, and monitoring tools request the earliest offset
+/// of every partition, so the bucket is not read for it: it is then reported as unknown.
+fn with_epoch(index: &SegmentIndex, offset: Offset) -> Found {
+    let leader_epoch = match index.segment_from(offset, &NoManifest) {
+        Ok(segment) => shown(segment.map_or(index.record().epoch, |segment| segment.epoch)),
+        Err(NeedsManifest) => -1,
+    };
+    Found { leader_epoch, ..Found::at(offset) }
 }
 
-impl Tiers {
-    fn of(state: &State, partition: PartitionId) -> Self {
-        let Some(record) = state.partition(partition) else { return Self { local_from: 0, in_bucket_to: 0 } };
-        let kept = state.chain(partition).find(|segment| segment.segment.n >= record.copies_from);
-        let folded = record.root.as_ref().map_or(0, |root| root.end_offset);
-        let stored =
-            |segment: &&Arc<ClosedSegment>| segment.object.is_some() || segment.segment.n <= record.folded_to();
-        let last = state.chain(partition).take_while(stored).last();
-        Self {
-            local_from: kept.map_or(record.next_offset, |segment| segment.base_offset),
-            in_bucket_to: last.map_or(0, |segment| segment.end_offset).max(folded),
-        }
-    }
+fn shown(epoch: Epoch) -> i32 {
+    i32::try_from(epoch.0).unwrap_or(i32::MAX)
 }
 
-/// Of all records that can be read: by what metadata says of closed segments, and a look at what is open. None: no record.
-async fn largest_timestamp(session: &Session, handle: &Arc<Handle>, news: News) -> Result<Option<i64>, ErrorInfo> {
-    if news.log_start >= news.high_watermark {
-        return Ok(None);
-    }
-    let gateway = session.gateway();
-    let (closed, end) = gateway.view.read(|state| {
-        let whole = state.chain(handle.id).filter(|segment| segment.base_offset >= news.log_start);
-        let largest = whole.map(|segment| segment.max_ts).max();
-        (largest, state.chain(handle.id).next_back().map_or(0, |last| last.end_offset))
-    });
-    // The segment that the log begins in the middle of may hold its largest timestamp before that.
-    let partial = gateway.view.read(|state| {
-        let cut = state.chain(handle.id).find(|s| s.base_offset < news.log_start && news.log_start < s.end_offset);
-        cut.map(|segment| segment.end_offset)
-    });
-    let first = scan(session, handle, news.log_start, partial.unwrap_or(news.log_start)).await?;
-    let last = scan(session, handle, end.max(news.log_start), news.high_watermark).await?;
-    Ok([closed, first, last].into_iter().flatten().max())
-}
-
-/// The largest timestamp of entries from one offset to another.
-async fn scan(session: &Session, handle: &Arc<Handle>, mut offset: i64, end: i64) -> Result<Option<i64>, ErrorInfo> {
-    let (mut reader, mut largest) = (PartitionReader::default(), None);
-    while let Some(entries) = reader.next(session.gateway(), handle, offset..end, usize::MAX).await? {
-        for entry in entries {
-            largest = largest.max(Some(entry.max_ts));
-            offset = entry.end_offset;
-        }
-    }
-    Ok(largest)
+/// Whether closed segments of the partition are uploaded to the bucket.
+fn is_offloaded(gateway: &Gateway, handle: &Handle) -> bool {
+    let offloads = |state: &State| state.topic(handle.topic).is_some_and(|t| !t.internal && state.effective(t).offload);
+    gateway.bucket.is_some() && gateway.view.read(offloads)
 }

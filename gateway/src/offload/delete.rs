@@ -1,18 +1,14 @@
 //! Letting go: what the manifest no longer needs, and records that are too old or too much.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use esker_cache::{Class, For, Kind};
-use esker_cache_core::manifest::{Buried, BuriedObject, Grave, Need, Page, PageRef, first_at_or_after, root_ref};
+use esker_cache_core::manifest::{Buried, BuriedObject, Grave, Page, PageRef, root_ref};
 use esker_cache_core::steps::{EMPTY_MAX, Event};
+use esker_gateway_core::partition::Partition;
+use esker_metadata_core::index::{Retention, SegmentIndex};
 use esker_metadata_core::{DeleteBegin, PartitionInfo, RootPlace};
-use esker_types::{AllRules, ObjectKey, Offset, PageKey, WallMs};
+use esker_types::{AllRules, ObjectKey};
 
 use super::work::{Failure, Work};
-
-/// Segments that one look of retention passes.
-const RETIRED_MAX: usize = 4_096;
 
 impl Work {
     /// Deletes what versions up to `upto_ver` let go. Again is harmless.
@@ -85,46 +81,16 @@ impl Work {
         Ok(())
     }
 
-    /// Raises the log start over what is too old, or too much, in the manifest.
-    pub(super) async fn retain(
-        &self,
-        info: &PartitionInfo,
-        root: &RootPlace,
-        before: Option<i64>,
-        keep_bytes: Option<u64>,
-    ) -> Result<Option<Event>, Failure> {
-        let record = &info.record;
-        let unfolded = info.chain.iter().filter(|row| row.segment.n > record.folded_to());
-        let mut left = root.bytes + unfolded.map(|row| row.bytes).sum::<u64>();
-        let mut start: Offset = record.log_start;
-        let mut at = root.base_offset;
-        let mut at_hand: BTreeMap<PageKey, Arc<Page>> = BTreeMap::new();
-        let top = self.bucket.reader.page(&root_ref(root), For::Scan).await?;
-        let Page::Root(top) = &*top else { return Err(Failure::Other(format!("{} is no root page", root.key))) };
-        for _ in 0..RETIRED_MAX {
-            let found = first_at_or_after(top, at, &|of: &PageRef| at_hand.get(&of.key).cloned());
-            let entry = match found {
-                Ok(Some(entry)) => entry,
-                Ok(None) => break,
-                Err(Need(of)) => {
-                    let page = self.bucket.reader.page(&of, For::Scan).await?;
-                    at_hand.insert(of.key, page);
-                    continue;
-                }
-            };
-            let newest = WallMs::of_segment(entry.max_ts, entry.closed);
-            let old = before.is_some_and(|before| newest.0 < before);
-            let much = keep_bytes.is_some_and(|keep| left.saturating_sub(entry.bytes) >= keep);
-            if entry.end_offset > record.log_start && !old && !much {
-                break;
-            }
-            left = left.saturating_sub(entry.bytes);
-            at = entry.end_offset;
-            start = start.max(entry.end_offset);
+    /// Raises the log start over the segments that exceed the topic's retention.
+    pub(super) async fn retain(&self, info: &PartitionInfo, retention: Retention) -> Result<Option<Event>, Failure> {
+        let (partition, epoch) = (info.record.id, info.record.epoch);
+        // Without the size of the open segment, retention by size deletes less, never more.
+        let of_leader = self.gateway.shards.look(partition, Partition::index).await.flatten();
+        let index = of_leader.unwrap_or_else(|| SegmentIndex::from(info.clone()));
+        let start = self.bucket.reader.lookup(For::Scan, |pages| index.retained_from::<AllRules, _>(retention, pages));
+        match start.await? {
+            Some(log_start) => self.propose(DeleteBegin { partition, epoch, log_start }.into()).await,
+            None => Ok(None),
         }
-        if start <= record.log_start {
-            return Ok(None);
-        }
-        self.propose(DeleteBegin { partition: record.id, epoch: record.epoch, log_start: start }.into()).await
     }
 }

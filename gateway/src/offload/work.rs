@@ -138,7 +138,7 @@ impl Work {
                 self.empty(&root, upto_ver).await.map(|graves| Some(Event::Emptied(graves)))
             }
             Step::Clean { root, edit } => self.clean(info, &root, edit).await,
-            Step::Retain { root, before, keep_bytes } => self.retain(info, &root, before, keep_bytes).await,
+            Step::Retain(retention) => self.retain(info, retention).await,
         }
     }
 

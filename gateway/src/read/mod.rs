@@ -6,14 +6,22 @@ mod before_loss;
 mod bucket;
 mod cold;
 mod cut;
+mod epoch;
+mod index;
+mod next_record;
 mod partition;
 mod position;
+mod time;
 
 pub use aborted::{aborted_in, aborted_of, closed_end, decided_end};
 pub use cold::ColdReader;
 pub use cut::{Cut, cut, gap_before, records};
+pub use epoch::end_of_epoch;
+pub use index::{index_of, lookup};
+pub use next_record::next_record;
 pub use partition::{PartitionReader, skip_gap};
 pub use position::{Found, find_position, out_of_range, outside};
+pub use time::{at_max_timestamp, first_at_time};
 
 use esker_types::Offset;
 use esker_types::error::ErrorInfo;

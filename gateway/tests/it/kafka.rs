@@ -247,8 +247,8 @@ async fn times_are_found_inside_batches() {
     assert_eq!(kafka.offset("times", 0, -4).await.offset, 0, "without a bucket all is local");
     assert_eq!(kafka.offset("times", 0, -5).await.offset, -1, "and nothing is in one");
     // Each word has a meaning from its version on.
-    for (word, since) in [(-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, i16::MAX)] {
-        for version in 1..=10 {
+    for (word, since) in [(-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, 11), (-7, i16::MAX)] {
+        for version in 1..=11 {
             let partition = list_offsets::RequestPartition { timestamp: word, ..Default::default() };
             let topic = list_offsets::RequestTopic { name: "times".to_owned(), partitions: vec![partition] };
             let request = list_offsets::Request { topics: vec![topic], ..Default::default() };

@@ -7,6 +7,7 @@ mod consumers;
 mod force_close;
 mod groups;
 mod hostile;
+mod index;
 mod kafka;
 mod kafka_broker_settings;
 mod kafka_client;

@@ -15,6 +15,7 @@ pub mod conditions;
 mod copies;
 pub mod gc;
 pub mod group_settings;
+pub mod index;
 mod placement;
 pub mod plan;
 mod query;

@@ -31,7 +31,7 @@ crate::messages! {
     pub struct GatewayQuery { 1 name: String = [string] }
     pub struct SessionQuery { 1 session: SessionId = [uint64] }
 
-    /// A partition with its closed segments, oldest first.
+    /// A partition with its rows, oldest first. Lookups go through [`crate::index::SegmentIndex`], which adds the manifest.
     pub struct PartitionInfo {
         1 record: Arc<PartitionRecord> = [message, required],
         2 chain: Vec<Arc<ClosedSegment>> = [message, repeated],

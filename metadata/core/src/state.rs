@@ -203,7 +203,8 @@ impl State {
         self.partitions.range(id..).map(|(_, partition)| partition)
     }
 
-    /// The closed segments of a partition, oldest first.
+    /// The rows of a partition, oldest first: only the newest of its closed segments, since the manifest has the others. For
+    /// lookups by offset, time or size use [`State::index`] and [`State::stored`].
     pub fn chain(&self, partition: PartitionId) -> impl DoubleEndedIterator<Item = &Arc<ClosedSegment>> {
         self.segments.range(span(partition)).map(|(_, segment)| segment)
     }

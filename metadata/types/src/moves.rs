@@ -70,6 +70,33 @@ pub struct OpenBytesAnswer {
     pub ends: Vec<u64>,
 }
 
+/// `NEXT_RECORDS`, to the leader of these partitions: which record does a consumer receive next at each of these offsets?
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct NextRecordsRequest {
+    #[prost(uint64, repeated, tag = "1")]
+    pub partitions: Vec<u64>,
+    /// One for each item of `partitions`.
+    #[prost(int64, repeated, tag = "2")]
+    pub offsets: Vec<i64>,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct NextRecordsAnswer {
+    /// In the order of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub records: Vec<NextRecord>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct NextRecord {
+    /// From the requested offset up to this one there are only transaction markers, aborted records and gaps.
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    /// A record is at `offset`. If false, the search ended there and can be continued later.
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+}
+
 /// `NOTE`: events for the audit's topic, as a record batch. Answered when they are stored.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NoteEvents {

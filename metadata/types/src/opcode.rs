@@ -103,4 +103,6 @@ pub mod gateway {
     pub const USAGE: u16 = 406;
     /// Gateway to gateway: what have topics consumed at yours? See [`crate::consumed`].
     pub const CONSUMED: u16 = 407;
+    /// Group coordinator to leader; see [`crate::moves::NextRecordsRequest`].
+    pub const NEXT_RECORDS: u16 = 408;
 }

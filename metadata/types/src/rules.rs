@@ -70,6 +70,8 @@ pub enum Rule {
     SweepAsksAllSegments,
     /// R16: what the log start passed is freed a grace later, however fast it moves on.
     GivenUpIsFreed,
+    /// R31: retention by time begins at the oldest segment, also if only the manifest lists it.
+    RetentionSeesManifest,
     /// R20: a transaction ends in its partitions only when it is in the log how it ends.
     EndAfterDecision,
     /// R21: a transaction is over when every one of its markers is in the log.

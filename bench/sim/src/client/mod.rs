@@ -9,7 +9,9 @@ use esker_types::Rules;
 pub use producer::{Pending, Producer, values};
 pub use reader::{Fetched, PendingFetch, Reader, checked_records_of, record_value, records_of};
 
+use crate::expiry;
 use crate::network::Node;
+use crate::rng::Rng;
 use crate::sometimes::Case;
 use crate::world::{Message, What, World};
 
@@ -28,7 +30,12 @@ impl<R: Rules> World<R> {
             self.producers[index].give_up();
             return;
         }
-        let fresh = self.producers[index].fill(&mut self.rng);
+        let (now, expiring) = (self.wall_ms(), self.plan.objects.filter(|_| self.records_expire()));
+        let timestamp = |rng: &mut Rng| expiring.map_or(1_000, |plan| expiry::timestamp(rng, now, plan.unit_ms));
+        let fresh = self.producers[index].fill(&mut self.rng, timestamp);
+        if expiring.is_some() {
+            self.note_timestamps(index, &fresh);
+        }
         self.produce(index, fresh);
     }
 

@@ -63,13 +63,13 @@ impl Producer {
     }
 
     /// Makes new batches up to the window. Returns the ones to send now, in order.
-    pub fn fill(&mut self, rng: &mut Rng) -> Vec<Pending> {
+    pub fn fill(&mut self, rng: &mut Rng, timestamp: impl Fn(&mut Rng) -> i64) -> Vec<Pending> {
         let mut fresh = Vec::new();
         while self.left > 0 && self.pending.len() < self.in_flight_max {
             self.left -= 1;
             let count = rng.range(1, 3) as u32;
             let bytes = rng.range(1, self.batch_bytes as u64) as usize;
-            let batch = make_batch(self.number, self.next_sequence, count, bytes, self.is_idempotent());
+            let batch = make_batch(self.number, self.next_sequence, count, bytes, self.is_idempotent(), timestamp(rng));
             let pending = Pending { first: self.next_sequence, count, batch, acked: false };
             self.next_sequence += count;
             self.pending.push_back(pending.clone());
@@ -117,11 +117,11 @@ pub fn values(number: u32, first: u32, count: u32) -> Vec<Value> {
 }
 
 /// A real record batch whose records name themselves.
-fn make_batch(number: u32, first: u32, count: u32, bytes: usize, idempotent: bool) -> Batch {
+fn make_batch(number: u32, first: u32, count: u32, bytes: usize, idempotent: bool, timestamp: i64) -> Batch {
     let mut builder = BatchBuilder::new(Compression::None, bytes + 100);
     let padding = vec![number as u8; (bytes / count as usize).max(8)];
     for value in values(number, first, count) {
-        builder.push(1_000, Some(&value.to_le_bytes()), Some(&padding), &[]);
+        builder.push(timestamp, Some(&value.to_le_bytes()), Some(&padding), &[]);
     }
     let stamp = ProducerStamp { id: i64::from(number), epoch: 0, base_sequence: first as i32 };
     builder.build(idempotent.then_some(stamp))

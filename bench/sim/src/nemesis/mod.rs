@@ -225,6 +225,7 @@ impl<R: Rules> World<R> {
             return;
         }
         let before = self.rng.range(1, high as u64) as i64;
+        self.expiry.delete_requested(partition, before);
         // Tickets of the nemesis are far from those of clients: nobody waits for the answer.
         self.partition_event(g, partition, Event::DeleteRecords { ticket: u64::MAX, before });
     }

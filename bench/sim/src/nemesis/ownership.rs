@@ -78,6 +78,9 @@ impl<R: Rules> World<R> {
                 self.assign_somewhere(partition);
             }
         }
+        if self.records_expire() {
+            self.tick_retention();
+        }
         if self.plan.rewrites {
             self.rewrite_segments();
         }

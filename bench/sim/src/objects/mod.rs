@@ -36,6 +36,8 @@ pub struct ObjectsPlan {
     pub fold_segments: usize,
     pub local_retention_ms: Option<i64>,
     pub keep_bytes: Option<u64>,
+    /// `retention.ms`. If it is set, producers send timestamps in no order.
+    pub keep_ms: Option<i64>,
     /// How long segments wait for others to share an object with. None: each has its own.
     pub share_wait_ms: Option<i64>,
     /// Mean time of a request, microseconds.
@@ -50,6 +52,7 @@ impl ObjectsPlan {
             fold_segments: rng.range(1, 3) as usize,
             local_retention_ms: rng.chance(900).then(|| rng.range(0, 3) as i64 * unit_ms),
             keep_bytes: rng.chance(250).then(|| plan.segment_bytes * rng.range(1, 4)),
+            keep_ms: None,
             share_wait_ms: None,
             request_us: plan.metadata_us * rng.range(1, 4),
         }
@@ -65,7 +68,7 @@ impl ObjectsPlan {
             local_retention_ms: self.local_retention_ms,
             // Some of those that would stay on bookies for ever go at once: disks fill up.
             evict_below: if self.local_retention_ms.is_none() && self.fold_segments == 1 { u64::MAX } else { 0 },
-            retention_ms: None,
+            retention_ms: self.keep_ms,
             retention_bytes: self.keep_bytes,
             retain_every_ms: 3 * unit,
             grave_ms: self.grace_ms(),

@@ -1,25 +1,14 @@
 //! Pages of manifests, as clients fetch them and as they truly are.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use esker_cache_core::manifest::{LeafEntry, tree_pages};
-use esker_cache_core::manifest::{Need, Page, PageRef, Pages, decode_page, overlapping, root_page};
+use esker_cache_core::manifest::{LoadedPages, Need, Page, PageRef, decode_page, overlapping, root_page};
 use esker_metadata_core::RootPlace;
 use esker_types::{Offset, PageKey, Rules};
 
 use super::bucket::Got;
 use crate::world::World;
-
-/// Pages that were fetched for one question.
-#[derive(Default)]
-pub(super) struct AtHand(BTreeMap<PageKey, Arc<Page>>);
-
-impl Pages for AtHand {
-    fn page(&self, of: &PageRef) -> Option<Arc<Page>> {
-        self.0.get(&of.key).cloned()
-    }
-}
 
 /// Why a question to a manifest got no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,14 +28,17 @@ pub(super) struct Tree {
 
 impl<R: Rules> World<R> {
     /// Puts a question to a manifest, fetching each page that it turns out to need.
-    pub(super) fn ask_pages<T>(&mut self, mut question: impl FnMut(&AtHand) -> Result<T, Need>) -> Result<T, Miss> {
-        let mut at_hand = AtHand::default();
+    pub(super) fn ask_pages<T>(
+        &mut self,
+        mut question: impl FnMut(&LoadedPages) -> Result<T, Need>,
+    ) -> Result<T, Miss> {
+        let mut at_hand = LoadedPages::default();
         loop {
             match question(&at_hand) {
                 Ok(answer) => return Ok(answer),
                 Err(Need(of)) => {
                     let page = self.fetch_page(&of)?;
-                    at_hand.0.insert(of.key, page);
+                    assert!(at_hand.insert(of.key, page), "page {} is of the wrong kind", of.key);
                 }
             }
         }

@@ -5,14 +5,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use esker_cache_core::manifest::{
-    Buried, BuriedObject, Edit, Grave, Page, PageNames, PageRef, edit, first_at_or_after, root_ref,
-};
+use esker_cache_core::manifest::{Buried, BuriedObject, Edit, Grave, Page, PageNames, PageRef, edit, root_ref};
 use esker_cache_core::object::{Identity, SegmentFacts};
 use esker_cache_core::steps::{EMPTY_MAX, Event, Step, Tier, Waiting};
 use esker_gateway_core::partition::ProposeOutcome;
+use esker_metadata_core::index::{Retention, SegmentIndex};
 use esker_metadata_core::{Command, DeleteBegin, ObjectPlace, PartitionInfo, RootPlace, SetRoot};
-use esker_types::{EntryId, Member, ObjectKey, PageKey, PartitionId, Rules, SegmentId, Time, WallMs};
+use esker_types::{EntryId, Member, ObjectKey, Offset, PageKey, PartitionId, Rules, SegmentId, Time, WallMs};
 
 use super::bucket::{Fate, Got};
 use super::format;
@@ -196,7 +195,7 @@ impl<R: Rules> World<R> {
             Step::Clean { .. } => unreachable!("no topic is compacted here: cache/core plays that"),
             Step::Fold { old, edit } => self.begin_fold(g, info, old, &edit).unwrap_or(Doing::Over(None)),
             Step::Empty { root, upto_ver } => self.begin_empty(&root, upto_ver).unwrap_or(Doing::Over(None)),
-            Step::Retain { root, keep_bytes, .. } => match self.wanted_start(info, &root, keep_bytes) {
+            Step::Retain(retention) => match self.retained_from(g, info, retention) {
                 Some(log_start) => {
                     self.cases.hit(Case::Retention);
                     let (partition, epoch) = (info.record.id, info.record.epoch);
@@ -443,24 +442,11 @@ impl<R: Rules> World<R> {
         Some(())
     }
 
-    /// Where the log should start so that no more than `keep` bytes of it stay, in whole folded segments.
-    fn wanted_start(&mut self, info: &PartitionInfo, root: &RootPlace, keep: Option<u64>) -> Option<i64> {
-        let record = &info.record;
-        let unfolded = info.chain.iter().filter(|row| row.segment.n > record.folded_to());
-        let mut left = root.bytes + unfolded.map(|row| row.bytes).sum::<u64>();
-        let (mut start, mut at) = (record.log_start, root.base_offset);
-        let top = self.fetch_page(&root_ref(root)).ok()?;
-        let Page::Root(top) = &*top else { return None };
-        while let Some(entry) = self.ask_pages(|pages| first_at_or_after(top, at, pages)).ok()? {
-            let much = keep.is_some_and(|keep| left.saturating_sub(entry.bytes) >= keep);
-            if entry.end_offset > record.log_start && !much {
-                break;
-            }
-            left = left.saturating_sub(entry.bytes);
-            at = entry.end_offset;
-            start = start.max(entry.end_offset);
-        }
-        (start > record.log_start).then_some(start)
+    /// The new log start, from the leader's index if the partition is recovered.
+    fn retained_from(&mut self, g: usize, info: &PartitionInfo, retention: Retention) -> Option<Offset> {
+        let of_leader = self.gateways[g].hosted.get(&info.record.id).and_then(|hosted| hosted.partition.index());
+        let index = of_leader.unwrap_or_else(|| SegmentIndex::from(info.clone()));
+        self.ask_pages(|pages| index.retained_from::<R, _>(retention, pages)).ok()?
     }
 }
 

@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 use std::time::Instant;
 
-use esker_sim::plan::{Plan, WITH_BUCKET, WITH_REWRITES, WITH_TRANSACTIONS};
+use esker_sim::plan::{Plan, WITH_BUCKET, WITH_EXPIRY, WITH_REWRITES, WITH_TRANSACTIONS};
 use esker_sim::run::run;
 use esker_sim::show::show;
 use esker_types::testing::{OneBroken, without};
@@ -44,6 +44,7 @@ const MUTANTS: &[(Rule, &str)] = &[
     (Rule::GravesSpareShared, "a grave of a shared object deletes it"),
     (Rule::SweepAsksAllSegments, "the sweep looks at a shared object's first segment only"),
     (Rule::GivenUpIsFreed, "copies dropped only when the log start stands still"),
+    (Rule::RetentionSeesManifest, "retention by time that ignores the manifest"),
     (Rule::OrphansKept, "orphan mass-delete"),
     (Rule::CacheChecked, "cache without CRC"),
     (Rule::EndAfterDecision, "partitions told before the decision is in the log"),
@@ -76,6 +77,7 @@ pub struct Kill {
 fn hunt(rule: Rule, seeds: u64) -> Option<Kill> {
     (0..seeds).find_map(|turn| {
         let seed = match rule {
+            Rule::RetentionSeesManifest => WITH_EXPIRY + turn,
             Rule::RewrittenWhole => WITH_REWRITES + turn,
             rule if OF_TRANSACTIONS.contains(&(rule as u32)) => WITH_TRANSACTIONS + turn,
             _ => turn / 2 + turn % 2 * WITH_BUCKET,
@@ -115,10 +117,10 @@ fn one_seed_of_a_mutant() {
 /// Every rule that can be switched off is missed within the bound, and a person can read how soon.
 #[test]
 fn each_mutant_is_killed() {
-    if cfg!(debug_assertions) {
+    let chosen = chosen();
+    if cfg!(debug_assertions) && chosen.len() > 1 {
         return; // a dev build would take minutes for what the release build shows
     }
-    let chosen = chosen();
     let next = std::sync::atomic::AtomicUsize::new(0);
     let hunt = || {
         let mut survivors = Vec::new();

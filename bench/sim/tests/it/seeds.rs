@@ -1,7 +1,7 @@
 use std::time::Instant;
 
 use esker_sim::campaign::campaign;
-use esker_sim::plan::{Plan, WITH_BUCKET, WITH_MACHINES, WITH_REWRITES, WITH_TRANSACTIONS};
+use esker_sim::plan::{Plan, WITH_BUCKET, WITH_EXPIRY, WITH_MACHINES, WITH_REWRITES, WITH_TRANSACTIONS};
 use esker_sim::run::run;
 use esker_sim::show::{number, show};
 use esker_sim::shrink::shrink;
@@ -9,7 +9,7 @@ use esker_sim::sometimes::Sometimes;
 use esker_types::AllRules;
 
 /// Seeds of the log that a release build runs on every test, a tenth as many with a bucket, of machines and with
-/// segments that take the place of others, and a twentieth with transactions.
+/// segments that take the place of others, and a twentieth with transactions and with retention by time.
 const SEEDS: u64 = 100_000;
 
 /// Many seeds, no broken promise, and every case that matters was met. In a dev build a hundredth of it.
@@ -22,6 +22,7 @@ fn many_seeds() {
     for (what, first, count) in [
         ("of the log", first, count),
         ("with a bucket", WITH_BUCKET + first, count / 10),
+        ("with retention by time", WITH_EXPIRY + first, count / 20),
         ("of machines", WITH_MACHINES + first, count / 10),
         ("with transactions", WITH_TRANSACTIONS + first, count / 20),
         ("with segments that take the place of others", WITH_REWRITES + first, count / 10),

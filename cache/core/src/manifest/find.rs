@@ -1,5 +1,6 @@
 //! Questions to a manifest. Each walks from the root to one leaf.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use esker_types::{ObjectKey, Offset, PageKey};
@@ -26,7 +27,23 @@ pub fn segment_at_time(
     pages: &impl Pages,
 ) -> Result<Option<LeafEntry>, Need> {
     let late = |end: Offset, max_ts: i64| end > log_start && max_ts >= timestamp;
-    descend(root, pages, &|page| late(page.end_offset, page.max_ts), &|entry| late(entry.end_offset, entry.max_ts))
+    // The page with the log start can owe its largest timestamp to a deleted segment. Those after it cannot.
+    let mut from = log_start;
+    loop {
+        let passed = Cell::new(from);
+        let page = |page: &PageRef| {
+            let enters = late(page.end_offset, page.max_ts) && page.end_offset > from;
+            if enters {
+                passed.set(page.end_offset);
+            }
+            enters
+        };
+        let found = descend(root, pages, &page, &|entry| late(entry.end_offset, entry.max_ts))?;
+        if found.is_some() || passed.get() == from {
+            return Ok(found);
+        }
+        from = passed.get();
+    }
 }
 
 /// Up to `limit` segments that hold offsets of [from, to), oldest first.
@@ -46,21 +63,6 @@ pub fn overlapping(
                 out.push(entry);
             }
             _ => break,
-        }
-    }
-    Ok(out)
-}
-
-/// Up to `limit` segments from ordinal `n` on, oldest first.
-pub fn from_ordinal(root: &RootPage, n: u64, limit: usize, pages: &impl Pages) -> Result<Vec<LeafEntry>, Need> {
-    let (mut out, mut next) = (Vec::new(), n);
-    while out.len() < limit {
-        match descend(root, pages, &|page| page.last_n >= next, &|entry| entry.n >= next)? {
-            Some(entry) => {
-                next = entry.n + 1;
-                out.push(entry);
-            }
-            None => break,
         }
     }
     Ok(out)

@@ -13,11 +13,13 @@
 
 mod edit;
 mod find;
+mod loaded;
 mod page;
 mod replace;
 
 pub use edit::{Edit, Edited, PageNames, Replace, edit, worth_trimming};
-pub use find::{first_at_or_after, from_ordinal, overlapping, reaches, segment_at, segment_at_time, tree_pages};
+pub use find::{first_at_or_after, overlapping, reaches, segment_at, segment_at_time, tree_pages};
+pub use loaded::LoadedPages;
 pub use page::{
     Buried, BuriedObject, BuriedPage, BuriedTree, Grave, Inner, Leaf, LeafEntry, Page, PageRef, RootPage, decode_page,
     encode_page, root_ref,

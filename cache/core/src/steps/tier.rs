@@ -1,6 +1,7 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use esker_metadata_core::index::Retention;
 use esker_metadata_core::{
     ClosedSegment, Command, DropBookieCopies, ObjectPlace, OffloadCommit, PartitionInfo, RootPlace, SetRoot,
 };
@@ -60,9 +61,8 @@ pub enum Step {
     Fold { old: Option<RootPlace>, edit: Edit },
     /// Read an object once more before its copies go.
     VerifyAgain { facts: SegmentFacts, place: ObjectPlace },
-    /// Raise the log start over segments of this root whose records are all older than `before`, ms, or that exceed
-    /// `keep_bytes`.
-    Retain { root: RootPlace, before: Option<i64>, keep_bytes: Option<u64> },
+    /// Raise the log start to [`retained_from`](esker_metadata_core::index::SegmentIndex::retained_from).
+    Retain(Retention),
     /// Delete what graves of this root hold that versions up to `upto_ver` let go, of the first [`EMPTY_MAX`] of them.
     Empty { root: RootPlace, upto_ver: u64 },
     /// Go on with compaction, if there is something to do: see [`crate::clean`]. `edit` is what else a new version of the manifest
@@ -368,17 +368,16 @@ impl<R: Rules> Tier<R> {
         (upto_n > record.copies_from).then(|| Step::Propose(command.into()))
     }
 
-    /// What is in the manifest; the owner looks after the segments that metadata still lists.
+    /// Retention that can depend on the manifest. The partition's core has no access to the bucket, and applies the rest.
     fn retain(&mut self, wall: WallMs, records: WallMs, info: &PartitionInfo, policy: &Policy) -> Option<Step> {
-        let root = info.record.root.as_ref().filter(|root| root.segments > 0)?;
+        info.record.root.as_ref().filter(|root| root.segments > 0)?;
         let bounded = policy.retention_ms.is_some() || policy.retention_bytes.is_some();
         let waits = self.retained_at.is_some_and(|at| wall.0.saturating_sub(at.0) < policy.retain_every_ms);
         if !bounded || waits {
             return None;
         }
         self.retained_at = Some(wall);
-        let before = policy.retention_ms.map(|ms| records.0.saturating_sub(ms));
-        Some(Step::Retain { root: root.clone(), before, keep_bytes: policy.retention_bytes })
+        Some(Step::Retain(Retention::at(records, policy.retention_ms, policy.retention_bytes)))
     }
 
     fn write(&mut self, wall: WallMs, info: &PartitionInfo, policy: &Policy) -> Option<Step> {

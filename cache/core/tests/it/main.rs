@@ -4,6 +4,7 @@ mod clean;
 mod create;
 mod evict;
 mod hostile;
+mod index;
 mod lives;
 mod manifest;
 mod object;

@@ -358,7 +358,8 @@ impl<R: Rules> World<R> {
                 }
                 Some(Event::Emptied(due))
             }
-            Step::Retain { root, keep_bytes, .. } => {
+            Step::Retain(retention) => {
+                let (root, keep_bytes) = (info.record.root.as_ref()?, retention.keep_bytes);
                 let keep = i64::try_from(keep_bytes.unwrap_or(u64::MAX) / 100).unwrap_or(i64::MAX) * SEGMENT_RECORDS;
                 let start = info.record.next_offset.saturating_sub(keep).min(root.end_offset);
                 let (partition, epoch) = (self.partition, info.record.epoch);

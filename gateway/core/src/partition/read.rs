@@ -1,5 +1,6 @@
 //! What a reader may ask of a partition here, and where to find it (I6, R17).
 
+use esker_metadata_core::index::SegmentIndex;
 use esker_metadata_core::{ObjectPlace, PartitionInfo, RootPlace};
 use esker_types::{EntryId, Epoch, ErrorCode, Member, Offset, Rule, Rules, SegmentId};
 
@@ -117,6 +118,12 @@ impl<R: Rules> Partition<R> {
     fn locate_open(&self, offset: Offset) -> Option<Location> {
         let Stage::Active(active) = &self.stage else { return None };
         active.locate(offset).map(Location::Segment)
+    }
+
+    /// The segment index, with the size of the open segment. None: the partition is not recovered here.
+    pub fn index(&self) -> Option<SegmentIndex> {
+        let Stage::Active(active) = &self.stage else { return None };
+        Some(active.index(&self.common, self.common.info()?.clone()))
     }
 
     /// How the transactions of acked records stand. None: only a recovered owner knows.

@@ -142,7 +142,7 @@ pub mod list_offsets {
             partition_index: i32 = (0..),
             current_leader_epoch: i32 = (4..) default(-1),
             /// Milliseconds, -1 = end, -2 = start, -3 = the largest timestamp, -4 = start of what is local, -5 = end of
-            /// what is in the bucket.
+            /// what is in the bucket, -6 = start of what is not in the bucket yet.
             timestamp: i64 = (0..),
         }
 

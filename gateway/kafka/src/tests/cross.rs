@@ -17,7 +17,7 @@ fn joined(parts: &[Bytes]) -> Bytes {
 }
 
 /// Versions that kafka-protocol does not have. `golden` has their bytes.
-const ONLY_OURS: &[(Api, i16)] = &[(Api::OffsetCommit, 1), (Api::DescribeConfigs, 0)];
+const ONLY_OURS: &[(Api, i16)] = &[(Api::ListOffsets, 11), (Api::OffsetCommit, 1), (Api::DescribeConfigs, 0)];
 /// Fields of those versions.
 const ONLY_OUR_FIELDS: &[&str] = &["commit_timestamp", "is_default"];
 

@@ -51,6 +51,18 @@ fn an_unsupported_version_is_answered_in_version_0() {
 }
 
 #[test]
+fn list_offsets_11_has_the_layout_of_version_10() {
+    let (_, request) = decode(
+        b"\0\x02\0\x0b\0\0\0\x04\0\x01c\0\xff\xff\xff\xff\x01\x02\x02t\x02\0\0\0\x03\0\0\0\x07\
+          \xff\xff\xff\xff\xff\xff\xff\xfa\0\0\0\0\x01\x2c\0",
+    );
+    let Request::ListOffsets(body) = request else { panic!("another API") };
+    assert_eq!((body.isolation_level, body.timeout_ms, body.topics[0].name.as_str()), (1, 300, "t"));
+    let asked = &body.topics[0].partitions[0];
+    assert_eq!((asked.partition_index, asked.current_leader_epoch, asked.timestamp), (3, 7, -6));
+}
+
+#[test]
 fn offset_commit_1_has_a_timestamp_in_each_partition() {
     let (_, request) = decode(
         b"\0\x08\0\x01\0\0\0\x04\0\x06sarama\0\x01g\0\0\0\x05\0\x01m\0\0\0\x01\0\x01t\0\0\0\x01\

@@ -145,6 +145,48 @@ pub struct ListedOffsets {
     pub epoch: u32,
 }
 
+/// The response to `CALL_LIST_OFFSETS`: the fields of [`ListedOffsets`], and the ranges that hold no records.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[non_exhaustive]
+pub struct LogOffsets {
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    #[prost(int64, tag = "2")]
+    pub timestamp_ms: i64,
+    #[prost(int64, tag = "3")]
+    pub log_start: i64,
+    #[prost(int64, tag = "4")]
+    pub high_watermark: i64,
+    #[prost(uint32, tag = "5")]
+    pub epoch: u32,
+    /// Offsets that were declared lost or skipped by a restore, in order and disjoint. Older gateways report none.
+    #[prost(message, repeated, tag = "6")]
+    pub lost: Vec<OffsetRange>,
+}
+
+impl LogOffsets {
+    pub fn new(listed: ListedOffsets, lost: Vec<OffsetRange>) -> Self {
+        let ListedOffsets { offset, timestamp_ms, log_start, high_watermark, epoch } = listed;
+        Self { offset, timestamp_ms, log_start, high_watermark, epoch, lost }
+    }
+
+    /// The lag of a consumer at `offset`: the offsets from there to the high watermark, without deleted and lost ones.
+    pub fn lag(&self, offset: i64) -> i64 {
+        let (from, end) = (offset.max(self.log_start), self.high_watermark);
+        let lost = self.lost.iter().map(|lost| lost.to.min(end).saturating_sub(lost.from.max(from)).max(0));
+        lost.fold(end.saturating_sub(from), i64::saturating_sub).max(0)
+    }
+
+    /// The offset at which [`LogOffsets::lag`] is `count`, or the log start if the log has fewer offsets.
+    pub fn before_end(&self, count: i64) -> i64 {
+        let skip = |at: i64, lost: &OffsetRange| match at < lost.to {
+            true => at.saturating_sub(lost.to.saturating_sub(lost.from)),
+            false => at,
+        };
+        self.lost.iter().rev().fold(self.high_watermark.saturating_sub(count), skip).max(self.log_start)
+    }
+}
+
 /// `CALL_LOCATE`: where closed segments lie in the bucket, for a client that may read there by itself. Any gateway answers.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Locate {

@@ -1,10 +1,10 @@
 //! Deleting old records: the log start is raised first, bookies may drop the copies after a grace, then the segments
 //! are forgotten (R16). Each step is read off the record, so an unknown outcome only means: look again next time.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use esker_metadata_core::{ClosedSegment, Command, DeleteDone, DropBookieCopies, PartitionInfo};
+use esker_metadata_core::index::{NoManifest, Retention, SegmentIndex};
+use esker_metadata_core::{Command, DeleteDone, DropBookieCopies, PartitionInfo};
 use esker_types::{Offset, Rules, Time, WallMs};
 
 use super::delete_records::propose_log_start;
@@ -23,21 +23,31 @@ impl<R: Rules> Active<R> {
         self.passed.look::<R>(now, log_start, common.config.delete_grace);
     }
 
+    /// The index of `info`, with what only the leader knows.
+    pub fn index(&self, common: &Common, info: PartitionInfo) -> SegmentIndex {
+        let index = SegmentIndex::from(info).with_bounds(self.log_start(common), self.pipeline.high_watermark());
+        match self.tail.writing() {
+            Some(writing) => index.with_open_bytes(writing.owner.segment().n, writing.owner.bytes()),
+            None => index,
+        }
+    }
+
     /// Looks at the chain with the wall clock and proposes the next step, at most one of each kind.
     pub(super) fn retain(&mut self, now: Time, common: &mut Common, wall: WallMs) {
         let Some(info) = common.info().cloned() else { return };
         let log_start = info.record.log_start;
-        let open_bytes = match &mut self.tail {
-            Tail::Writing(writing) => {
-                let appended = WallMs(wall.0.saturating_sub(millis(self.pipeline.idle_for(now))));
-                writing.set_expired(is_expired(common, writing, appended, wall));
-                writing.owner.bytes()
+        if let Tail::Writing(writing) = &mut self.tail {
+            let appended = WallMs(wall.0.saturating_sub(millis(self.pipeline.idle_for(now))));
+            writing.set_expired(is_expired(common, writing, appended, wall));
+        }
+        let keep_ms = common.settings.retention_ms.map(|ms| i64::try_from(ms).unwrap_or(i64::MAX));
+        let retention = Retention::at(wall, keep_ms, common.settings.retention_bytes);
+        // If the result depends on the manifest, the offload task applies retention: it can read the bucket.
+        if let Ok(Some(start)) = self.index(common, info.clone()).retained_from::<R, _>(retention, &NoManifest) {
+            let start = start.min(self.pipeline.high_watermark());
+            if start > log_start {
+                propose_log_start(common, self.epoch, start);
             }
-            _ => 0,
-        };
-        let start = wanted_log_start(common, &info.chain, open_bytes, wall).min(self.pipeline.high_watermark());
-        if start > log_start {
-            propose_log_start(common, self.epoch, start);
         }
         let free = self.passed.look::<R>(now, log_start, common.config.delete_grace);
         let upto_n = self.unneeded_below(&info, free);
@@ -80,25 +90,4 @@ fn is_expired<R: Rules>(common: &Common, writing: &Writing<R>, appended: WallMs,
 
 fn millis(span: Duration) -> i64 {
     i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
-}
-
-/// Where the log should start by time and by size. Whole closed segments only.
-fn wanted_log_start(common: &Common, chain: &[Arc<ClosedSegment>], open_bytes: u64, wall: WallMs) -> Offset {
-    let mut start = 0;
-    if let Some(keep_ms) = common.settings.retention_ms {
-        let horizon = wall.0.saturating_sub(i64::try_from(keep_ms).unwrap_or(i64::MAX));
-        let old = chain.iter().take_while(|closed| WallMs::of_segment(closed.max_ts, closed.closed).0 < horizon);
-        start = old.last().map_or(start, |closed| closed.end_offset);
-    }
-    if let Some(keep_bytes) = common.settings.retention_bytes {
-        let mut left = open_bytes + chain.iter().map(|closed| closed.bytes).sum::<u64>();
-        for closed in chain {
-            if left.saturating_sub(closed.bytes) < keep_bytes {
-                break;
-            }
-            left -= closed.bytes;
-            start = start.max(closed.end_offset);
-        }
-    }
-    start
 }
