@@ -20,10 +20,12 @@ const ROOM: usize = 1 << 20;
 const TEXT_MAX: usize = 255;
 /// Distinct authentication failures that are logged per minute.
 const WARNINGS_MAX: usize = 30;
+/// Characters of an operation's description, which can list many configs.
+const OPERATION_TEXT_MAX: usize = 1_024;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Event {
-    /// `login`, `login-refused`, `refused` or `changed`.
+    /// `login`, `login-refused`, `refused`, `changed` (users, ACLs, quotas) or `operation` (all other changes).
     pub event: &'static str,
     /// As rules name it.
     pub who: String,
@@ -63,6 +65,7 @@ struct Waiting {
     changes: Vec<Noted>,
     folded_bytes: usize,
     changes_bytes: usize,
+    operations_bytes: usize,
 }
 
 impl Audit {
@@ -94,6 +97,10 @@ impl Audit {
         });
     }
 
+    pub fn logged_in_by_certificate(&self, listener: &str, from: IpAddr, user: &str) {
+        self.logged_in(Attempt { door: listener, mechanism: "certificate", from }, user);
+    }
+
     /// `what`: the operation, and on what.
     pub fn refused(&self, who: &str, from: IpAddr, what: &str) {
         let from = from.to_canonical().to_string();
@@ -108,6 +115,19 @@ impl Audit {
             return;
         }
         waiting.changes_bytes += bytes;
+        waiting.changes.push(Noted { at_ms: now_ms(), event, times: 1 });
+    }
+
+    /// Operations have their own buffer space, so that a flood of them cannot displace a change of users or ACLs.
+    pub fn operation(&self, who: &str, from: &str, what: &str) {
+        let what = what.chars().take(OPERATION_TEXT_MAX).collect();
+        let event = Event { event: "operation", who: who.to_owned(), from: from.to_owned(), what };
+        let (bytes, mut waiting) = (weight(&event), self.waiting.lock());
+        if waiting.operations_bytes + bytes > ROOM {
+            self.forgotten.inc();
+            return;
+        }
+        waiting.operations_bytes += bytes;
         waiting.changes.push(Noted { at_ms: now_ms(), event, times: 1 });
     }
 
@@ -127,7 +147,7 @@ impl Audit {
     pub fn take(&self, now: Instant) -> Vec<Noted> {
         let mut waiting = self.waiting.lock();
         let mut taken = std::mem::take(&mut waiting.changes);
-        waiting.changes_bytes = 0;
+        (waiting.changes_bytes, waiting.operations_bytes) = (0, 0);
         let due = waiting.folded.extract_if(.., |_, (since, ..)| now.saturating_duration_since(*since) >= FOLD);
         let due: Vec<Noted> = due.map(|(event, (_, at_ms, times))| Noted { at_ms, event, times }).collect();
         waiting.folded_bytes -= due.iter().map(|noted| weight(&noted.event)).sum::<usize>();

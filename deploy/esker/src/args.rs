@@ -216,13 +216,21 @@ pub struct Console {
 
 #[derive(Subcommand)]
 pub enum Topic {
-    /// Example: esker topic create logs --partitions 4 --config retention.ms=86400000
+    /// Create a topic. Example: esker topic create logs --partitions 4 --config retention.ms=86400000
     Create {
         name: String,
+        /// Number of partitions
         #[arg(long, default_value_t = 1)]
         partitions: u32,
+        /// Number of replicas of each record; sets esker.write.quorum [default: the cluster's write quorum]
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
+        replication_factor: Option<u8>,
+        /// Topic config; repeat the flag for each one
         #[arg(long = "config", value_name = "KEY=VALUE")]
         settings: Vec<String>,
+        /// Validate the request and create nothing
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         connect: Connect,
     },
@@ -251,6 +259,9 @@ pub enum Topic {
         partitions: Option<u32>,
         #[arg(long = "config", value_name = "KEY=VALUE")]
         settings: Vec<String>,
+        /// Validate the request and change nothing
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         connect: Connect,
     },
@@ -418,6 +429,12 @@ pub enum Group {
         connect: Connect,
         #[command(flatten)]
         output: Output,
+    },
+    /// Delete a group that has no members, with its committed offsets. Example: esker group delete billing
+    Delete {
+        group: String,
+        #[command(flatten)]
+        connect: Connect,
     },
     /// Set where a group without members goes on reading. Example: esker group reset-offsets billing --to time:-2h
     ResetOffsets {

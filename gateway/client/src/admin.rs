@@ -1,5 +1,5 @@
 use esker_types::load::Plan;
-use esker_types::{Offset, opcode::client as op};
+use esker_types::{ErrorCode, Offset, opcode::client as op};
 use esker_wire::native::{
     AlterTopic, Check, Checked, ClusterStatus, CreateTopic, CreatedTopic, DeleteRecords, DeleteTopic, DeletedRecords,
     Done, DrainNode, Drained, ForceClose, ForceClosePlan, ForceClosed, ForgetNode, GetClusterStatus, GetMetadata,
@@ -28,6 +28,11 @@ fn settings(of: &[(&str, &str)]) -> Vec<KeyValue> {
     of.iter().map(|(key, value)| KeyValue::new(*key, *value)).collect()
 }
 
+fn alteration(name: &str, partitions: u32, set: &[(&str, &str)], reset: &[&str]) -> AlterTopic {
+    let reset = reset.iter().map(|key| (*key).to_owned()).collect();
+    AlterTopic { name: name.to_owned(), partitions, set: settings(set), reset }
+}
+
 fn name(topic: &str, partition: u32) -> Option<PartitionName> {
     Some(PartitionName { topic: topic.to_owned(), topic_id: Vec::new(), partition })
 }
@@ -49,7 +54,7 @@ impl Admin {
     }
 
     /// Creates a topic. `partitions` 0 = the cluster's default. A call that is repeated after a lost answer finds its
-    /// own topic and succeeds.
+    /// own topic and succeeds. The config `esker.write.quorum` sets the replication factor.
     pub async fn create_topic(
         &self,
         name: &str,
@@ -61,6 +66,21 @@ impl Admin {
         let answer: CreatedTopic = self.any(Call::new("create topic", op::CALL_CREATE_TOPIC, &request)).await?;
         self.client.cluster.seen(answer.revision);
         Ok(answer)
+    }
+
+    /// Runs the checks of [`Admin::create_topic`], including authorization, and creates nothing. Returns the number of partitions
+    /// that the topic would have. An older gateway responds with `UnknownOpcode`.
+    pub async fn validate_create_topic(
+        &self,
+        name: &str,
+        partitions: u32,
+        config: &[(&str, &str)],
+    ) -> Result<u32, Error> {
+        let request =
+            CreateTopic { name: name.to_owned(), partitions, settings: settings(config), topic_id: Vec::new() };
+        let answer: CreatedTopic =
+            self.any(Call::new("validate topic", op::CALL_VALIDATE_CREATE_TOPIC, &request)).await?;
+        Ok(answer.partitions)
     }
 
     /// All topics, without their settings, in the order of their names; `internal` ones too if asked for.
@@ -88,16 +108,35 @@ impl Admin {
         set: &[(&str, &str)],
         reset: &[&str],
     ) -> Result<Done, Error> {
-        let reset = reset.iter().map(|key| (*key).to_owned()).collect();
-        let request = AlterTopic { name: name.to_owned(), partitions, set: settings(set), reset };
-        self.change(Call::new("alter topic", op::CALL_ALTER_TOPIC, &request)).await
+        self.change(Call::new("alter topic", op::CALL_ALTER_TOPIC, &alteration(name, partitions, set, reset))).await
+    }
+
+    /// Runs the checks of [`Admin::alter_topic`], including authorization, and changes nothing. An older gateway responds with
+    /// `UnknownOpcode`.
+    pub async fn validate_alter_topic(
+        &self,
+        name: &str,
+        partitions: u32,
+        set: &[(&str, &str)],
+        reset: &[&str],
+    ) -> Result<(), Error> {
+        let request = alteration(name, partitions, set, reset);
+        self.any::<Done>(Call::new("validate topic", op::CALL_VALIDATE_ALTER_TOPIC, &request)).await.map(drop)
     }
 
     pub async fn delete_topic(&self, name: &str) -> Result<Done, Error> {
-        // By id, so that a repeated call can't hit a topic made anew under the name.
-        let topic_id = self.describe_topic(name).await?.id;
-        let request = DeleteTopic { name: name.to_owned(), topic_id };
-        self.change(Call::new("delete topic", op::CALL_DELETE_TOPIC, &request)).await
+        let call = |topic_id| {
+            Call::new("delete topic", op::CALL_DELETE_TOPIC, &DeleteTopic { name: name.to_owned(), topic_id })
+        };
+        match self.describe_topic(name).await {
+            // By id, so that a retry cannot delete a new topic of the same name.
+            Ok(topic) => self.change(call(topic.id)).await,
+            // Delete on the cluster does not include Describe on the topic. Without the id a retry is not safe.
+            Err(error) if error.code() == Some(ErrorCode::NotAuthorized) => {
+                self.change(call(Vec::new()).telling()).await
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Raises the log start to `before`, or to the high watermark with `None`. Returns the new log start.

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use esker_types::error::OwnerHint;
 use esker_types::{ErrorCode, opcode};
-use esker_wire::native::{GatewayInfo, GetMetadata, Metadata, PartitionInfo, TopicInfo};
+use esker_wire::native::{
+    GROUP_TOPIC, GatewayInfo, GetMetadata, Metadata, PartitionInfo, TRANSACTION_TOPIC, TopicInfo,
+};
 use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 
@@ -90,8 +92,25 @@ impl Cluster {
 
     /// The topic as a gateway sees it now, with all its partitions. Their owners are remembered.
     pub(crate) async fn topic(&self, name: &str, avoid: Option<&str>) -> Result<TopicInfo, Error> {
+        self.topic_by(opcode::client::CALL_METADATA, name, avoid).await
+    }
+
+    /// Like [`Cluster::topic`], for routing only. Coordinators are found without an ACL on their internal topic: each one checks
+    /// the ACLs of the group or transactional id.
+    pub(crate) async fn leaders(&self, name: &str, avoid: Option<&str>) -> Result<TopicInfo, Error> {
+        if [GROUP_TOPIC, TRANSACTION_TOPIC].contains(&name) {
+            match self.topic_by(opcode::client::CALL_COORDINATORS, name, avoid).await {
+                // An older gateway.
+                Err(error) if error.code() == Some(ErrorCode::UnknownOpcode) => {}
+                result => return result,
+            }
+        }
+        self.topic(name, avoid).await
+    }
+
+    async fn topic_by(&self, opcode: u16, name: &str, avoid: Option<&str>) -> Result<TopicInfo, Error> {
         let request = GetMetadata { topics: vec![name.to_owned()], internal: true, ..GetMetadata::default() };
-        let mut topics = self.metadata(request, avoid).await?.topics;
+        let mut topics = self.metadata_by(opcode, request, avoid).await?.topics;
         let topic = topics.pop().filter(|topic| topic.name == name && topics.is_empty());
         let topic = topic.ok_or_else(|| Error::Protocol {
             server: "a gateway".to_owned(),
@@ -122,10 +141,14 @@ impl Cluster {
     }
 
     /// Asks for the map, all parts of it, and remembers owners and gateways.
-    pub(crate) async fn metadata(&self, mut request: GetMetadata, avoid: Option<&str>) -> Result<Metadata, Error> {
+    pub(crate) async fn metadata(&self, request: GetMetadata, avoid: Option<&str>) -> Result<Metadata, Error> {
+        self.metadata_by(opcode::client::CALL_METADATA, request, avoid).await
+    }
+
+    async fn metadata_by(&self, opcode: u16, mut request: GetMetadata, avoid: Option<&str>) -> Result<Metadata, Error> {
         let mut whole: Option<Metadata> = None;
         loop {
-            let answer = self.metadata_part(&request, avoid).await?;
+            let answer = self.metadata_part(opcode, &request, avoid).await?;
             self.learn(&answer);
             let next = answer.next.clone();
             match &mut whole {
@@ -139,11 +162,10 @@ impl Cluster {
         }
     }
 
-    async fn metadata_part(&self, request: &GetMetadata, avoid: Option<&str>) -> Result<Metadata, Error> {
+    async fn metadata_part(&self, opcode: u16, request: &GetMetadata, avoid: Option<&str>) -> Result<Metadata, Error> {
         let revision_min = self.revision.load(Ordering::Relaxed);
         let request = &GetMetadata { revision_min, ..request.clone() };
-        let call =
-            Call::new("metadata", opcode::client::CALL_METADATA, request).with_try(MAP_TRY).with_patience(MAP_PATIENCE);
+        let call = Call::new("metadata", opcode, request).with_try(MAP_TRY).with_patience(MAP_PATIENCE);
         call::any(self, call, avoid).await
     }
 
@@ -221,7 +243,7 @@ impl Cluster {
         let refresh = self.refreshes.lock().entry(topic.to_owned()).or_default().clone();
         let mut done = refresh.lock().await;
         if done.is_none_or(|at| at < asked) {
-            let info = self.topic(topic, avoid).await;
+            let info = self.leaders(topic, avoid).await;
             *done = Some(Instant::now());
             let info = info?;
             if partition >= info.partition_count {

@@ -1,7 +1,7 @@
 use esker_types::{ErrorCode, opcode::client as op};
 use esker_wire::native::{
-    CommittedOffset, DescribeGroup, DescribedGroup, Done, GROUP_TOPIC, GroupInfo, GroupPartition, ListGroups,
-    ListedGroups, ResetOffsets, coordinating_partition,
+    CommittedOffset, DeleteGroup, DescribeGroup, DescribedGroup, Done, GROUP_TOPIC, GroupInfo, GroupPartition,
+    ListGroups, ListedGroups, ResetOffsets, coordinating_partition,
 };
 
 use crate::admin::Admin;
@@ -68,6 +68,17 @@ impl Admin {
         self.ask_coordinator_of(group, Call::new("reset offsets", op::CALL_RESET_OFFSETS, &request)).await
     }
 
+    /// Deletes a group and its committed offsets. Requires the Delete permission on the group.
+    ///
+    /// # Errors
+    /// [`ErrorCode::GroupNotEmpty`] while the group has members, [`ErrorCode::UnknownGroup`] if it does not exist, and
+    /// [`ErrorCode::UnknownOpcode`] from a gateway that is too old for this request.
+    pub async fn delete_group(&self, group: &str) -> Result<Done, Error> {
+        // Not retried after an unknown outcome: a second attempt would report that the group does not exist.
+        let call = Call::new("delete group", op::CALL_DELETE_GROUP, &DeleteGroup::new(group)).telling();
+        self.ask_coordinator_of(group, call).await
+    }
+
     /// Asks the coordinator of a group that may be the first one.
     pub(crate) async fn ask_coordinator_of<M: prost::Message + Default>(
         &self,
@@ -106,7 +117,7 @@ impl Admin {
     }
 
     async fn partitions_of(&self, internal: &str) -> Result<Option<u32>, Error> {
-        match self.client.cluster.topic(internal, None).await {
+        match self.client.cluster.leaders(internal, None).await {
             Ok(topic) => Ok(Some(topic.partition_count).filter(|count| *count > 0)),
             Err(error) if error.code() == Some(ErrorCode::UnknownTopic) => Ok(None),
             Err(error) => Err(error),

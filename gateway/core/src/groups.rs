@@ -32,7 +32,7 @@ pub use self::api::{
     Commit, CommitOffset, ConsumerDescribed, ConsumerDescribedMember, ConsumerHeartbeat, ConsumerHeartbeated,
     Described, DescribedMember, Fetch, Fetched, Heartbeat, Identity, JOIN_EPOCH, Join, JoinRefused, Joined,
     JoinedMember, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, Leave, List, Listed, Partitions, Pend, Refused, Request, Response,
-    SyncGroup, Synced,
+    Subscriber, SyncGroup, Synced,
 };
 pub use self::config::Config;
 pub use self::coordinator::Coordinator;

@@ -18,6 +18,9 @@ pub async fn sweep(caller: Caller<'_>, request: SweepBucket) -> Result<SweptBuck
     let after = Some(request.after.as_str()).filter(|after| !after.is_empty());
     let swept = sweep_page(gateway, bucket, "", after, request.dry_run).await;
     let swept = swept.map_err(|reason| ErrorInfo::new(ErrorCode::Internal, reason))?;
+    if !request.dry_run && swept.leaked > 0 {
+        caller.audit_operation(format!("sweep {} unreferenced objects from the bucket", swept.leaked));
+    }
     Ok(SweptBucket {
         listed: swept.listed,
         listed_bytes: swept.listed_bytes,

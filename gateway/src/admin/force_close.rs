@@ -11,7 +11,7 @@ use esker_types::{ErrorCode, Member, Offset};
 use esker_wire::native::{ForceClose, ForceClosePlan, ForceClosed, GivenUp, PartitionName, PlanForceClose};
 use tokio::sync::oneshot;
 
-use super::Caller;
+use super::{Caller, changes};
 use crate::auth::Resource;
 use crate::gateway::Gateway;
 use crate::partition::Handle;
@@ -52,10 +52,12 @@ pub async fn force_close(caller: Caller<'_>, request: ForceClose) -> Result<Forc
         return Err(ErrorInfo::new(ErrorCode::Precondition, message));
     }
     tracing::warn!(%partition, segments = closed.len(), ?open, "an operator gives up records that no live bookie has");
+    // Recorded first: the shard completes the close even if this request fails or times out.
+    caller.audit_operation(format!("force-close {}", gateway.view.read(|state| changes::partition(state, partition))));
     let mut lost = None;
     for segment in closed {
         let (from, to) = (segment.base_offset.max(record.log_start), segment.end_offset);
-        gateway.propose_one(DataLoss { partition, epoch, from, to }.into()).await?;
+        caller.propose(DataLoss { partition, epoch, from, to }).await?;
         lost = Some((from, to));
     }
     if let Some(gone) = open {

@@ -1,261 +1,243 @@
-//! Consumer groups, as their coordinator knows them. What tools ask here is what they ask over the Kafka door.
+//! Consumer groups. Every client request reaches a group coordinator through this module or [`super::offsets`].
 
-use esker_gateway_core::groups::{self as core, Identity};
+use std::collections::BTreeSet;
+
+use esker_gateway_core::groups::{
+    ConsumerDescribed, Described, Fetch, Fetched, Identity, List, Listed, Request, Response, Subscriber,
+};
 use esker_kafka::member_assignment;
 use esker_metadata_core::rights::Operation;
-use esker_types::ErrorCode;
-use esker_types::error::ErrorInfo;
-use esker_wire::native::{
-    ASSIGNED_MAX, AssignedTopic, CommittedOffset, DescribeGroup, DescribedGroup, Done, GroupInfo, GroupMember,
-    ListGroups, ListedGroups, ResetOffsets,
-};
+use esker_types::{ErrorCode, GatewayId};
 
-use super::Caller;
+use super::{Caller, Denied, Refusal, offsets, producers};
 use crate::auth::Resource;
-use crate::groups::committed;
+use crate::config::Rights;
 
-/// What one answer holds, about: far below what a client takes in one frame.
-const ANSWER_BYTES: usize = 512 << 10;
-/// Bytes of an item beside its texts.
-const ITEM_BYTES: usize = 32;
-
-pub async fn list(caller: Caller<'_>, request: ListGroups) -> Result<ListedGroups, ErrorInfo> {
-    // The index of a partition of the internal topic stands for its coordinator.
-    let listed = caller.groups.list_one(request.partition).await.map_err(|code| match code {
-        ErrorCode::NotCoordinator => caller.groups.not_here(request.partition),
-        code => refused(code, &format!("coordinator {}", request.partition)),
-    })?;
-    let lags = caller.groups.behind().await;
-    let seen = listed
-        .into_iter()
-        .filter(|group| group.group > request.after && caller.may(Operation::Describe, Resource::Group(&group.group)));
-    let mut room = ANSWER_BYTES;
-    let mut answer = ListedGroups::default();
-    for group in seen {
-        if !take(&mut room, group.group.len() + group.protocol_type.len()) {
-            answer.more = true;
-            break;
-        }
-        let lag = lags.get(&group.group);
-        answer.groups.push(GroupInfo {
-            name: group.group,
-            state: group.state.to_owned(),
-            kind: group.kind.to_owned(),
-            protocol_type: group.protocol_type,
-            members: Some(u32::try_from(group.members).unwrap_or(u32::MAX)),
-            lag_records: lag.map(|lag| lag.records.max(0).cast_unsigned()),
-            lag_seconds: lag.map(|lag| lag.seconds.max(0).cast_unsigned()),
-        });
-    }
-    Ok(answer)
-}
-
-pub async fn describe(caller: Caller<'_>, request: DescribeGroup) -> Result<DescribedGroup, ErrorInfo> {
-    let name = &request.group;
-    caller.demand(Operation::Describe, Resource::Group(name))?;
-    let (group, assignor, mut members) = match call(caller, consumer_describe(name)).await? {
-        core::Response::ConsumerDescribe(Ok(described)) => of_consumer(name, described),
-        // Not of that kind, if it is there at all.
-        core::Response::ConsumerDescribe(Err(ErrorCode::UnknownGroup)) => {
-            match call(caller, core::Request::Describe { group: name.clone() }).await? {
-                core::Response::Describe(described) => of_classic(described)?,
-                _ => return Err(unexpected()),
-            }
-        }
-        core::Response::ConsumerDescribe(Err(code)) => return Err(refused(code, &format!("group {name:?}"))),
-        _ => return Err(unexpected()),
-    };
-    let fetch = core::Fetch { group: name.clone(), member: None, partitions: None, stable: false };
-    let offsets = match call(caller, core::Request::Fetch(fetch)).await? {
-        core::Response::Fetch(Ok(offsets)) => offsets,
-        core::Response::Fetch(Err(code)) => return Err(refused(code, &format!("group {name:?}"))),
-        _ => return Err(unexpected()),
-    };
-    if group.state == DEAD && offsets.is_empty() {
-        return Err(unknown(name));
-    }
-    members.sort_by(|a, b| a.id.cmp(&b.id));
-    Ok(page(&request, DescribedGroup { group: Some(group), assignor, members, ..Default::default() }, offsets))
-}
-
-/// What a group that is not there is in, for Kafka.
+/// Kafka's state of a group that does not exist.
 const DEAD: &str = "Dead";
 
-fn consumer_describe(group: &str) -> core::Request {
-    core::Request::ConsumerDescribe { group: group.to_owned() }
+/// A group of either protocol, without the topics that the caller may not describe.
+pub struct Summary {
+    pub state: &'static str,
+    /// `classic` or `consumer`.
+    pub kind: &'static str,
+    pub protocol_type: String,
+    pub assignor: String,
+    pub members: Vec<Member>,
+    pub offsets: Vec<Fetched>,
 }
 
-fn of_consumer(name: &str, described: core::ConsumerDescribed) -> (GroupInfo, String, Vec<GroupMember>) {
-    let members = described.members.into_iter().map(|member| {
-        let assigned = member.assigned.into_iter().map(|(_, topic, held)| (topic, held));
-        shown(member.who, member.client_id, member.client_host, assigned.collect())
+pub struct Member {
+    pub who: Identity,
+    pub client_id: String,
+    pub client_host: String,
+    pub assigned: Vec<(String, Vec<i32>)>,
+}
+
+/// The gateway that coordinates the group. Creates the internal topic if necessary.
+pub async fn coordinator(caller: Caller<'_>, group: &str) -> Result<GatewayId, Refusal> {
+    caller.authorize(Operation::Describe, Resource::Group(group))?;
+    Ok(caller.groups.coordinator_of(group).await?)
+}
+
+/// The identity with which the coordinator resolves the caller's regex subscriptions.
+pub fn subscriber(caller: Caller<'_>) -> Subscriber {
+    match caller.principal.rights {
+        Rights::Rules => {
+            Subscriber::Principal { name: caller.principal.name.to_string(), host: caller.principal.host() }
+        }
+        Rights::Observe | Rights::All | Rights::Auto => Subscriber::Unrestricted,
+    }
+}
+
+/// Sends the request to the group's coordinator, which must be on this gateway. One topic without permission fails all of it.
+pub async fn call(caller: Caller<'_>, request: Request) -> Result<Response, Denied> {
+    authorize(caller, &request)?;
+    let response = forward(caller, request).await;
+    if let Response::ConsumerDescribe(Ok(group)) = &response {
+        topics_of(group)
+            .into_iter()
+            .try_for_each(|topic| caller.authorize_unnamed(Operation::Describe, Resource::Topic(topic)))?;
+    }
+    Ok(response)
+}
+
+/// [`call`] for a request that can be the first of the cluster: creates the internal topic if necessary.
+pub async fn call_or_create(caller: Caller<'_>, request: Request) -> Result<Response, Refusal> {
+    authorize(caller, &request)?;
+    caller.groups.coordinator_of(request.group().unwrap_or_default()).await?;
+    Ok(forward(caller, request).await)
+}
+
+/// For a listener that rejects a request as invalid: a missing permission is reported first.
+pub fn authorize(caller: Caller<'_>, request: &Request) -> Result<(), Denied> {
+    authorize_group(caller, request)?;
+    authorize_topics(caller, request)
+}
+
+/// The permissions on the group, and on the transactional id.
+pub(super) fn authorize_group(caller: Caller<'_>, request: &Request) -> Result<(), Denied> {
+    let operation = match request {
+        Request::Join(_)
+        | Request::Sync(_)
+        | Request::Heartbeat(_)
+        | Request::Leave(_)
+        | Request::ConsumerHeartbeat(_)
+        | Request::Commit(_) => Operation::Read,
+        Request::Pend(pend) => producers::authorize_transactional(caller, &pend.enrol.id).map(|()| Operation::Read)?,
+        Request::Fetch(_) | Request::Describe { .. } | Request::ConsumerDescribe { .. } => Operation::Describe,
+        Request::Delete { .. } | Request::DeleteOffsets { .. } => Operation::Delete,
+        // Requests between gateways, about all groups of a coordinator.
+        Request::List(_) | Request::End(_) => return caller.authorize(Operation::ClusterAction, Resource::Cluster),
+    };
+    caller.authorize(operation, Resource::Group(request.group().unwrap_or_default()))
+}
+
+fn authorize_topics(caller: Caller<'_>, request: &Request) -> Result<(), Denied> {
+    let (operation, topics): (_, BTreeSet<&String>) = match request {
+        Request::ConsumerHeartbeat(beat) => (Operation::Describe, beat.topics.iter().flatten().collect()),
+        Request::Commit(commit) => (Operation::Read, commit.offsets.iter().map(|at| &at.topic).collect()),
+        Request::Pend(pend) => (Operation::Read, pend.commit.offsets.iter().map(|at| &at.topic).collect()),
+        Request::Fetch(fetch) => {
+            (Operation::Describe, fetch.partitions.iter().flatten().map(|(topic, _)| topic).collect())
+        }
+        Request::DeleteOffsets { partitions, .. } => {
+            (Operation::Read, partitions.iter().map(|(topic, _)| topic).collect())
+        }
+        _ => return Ok(()),
+    };
+    topics.into_iter().try_for_each(|topic| caller.authorize(operation, Resource::Topic(topic)))
+}
+
+/// Sends an authorized request, audits a deletion, and removes the offsets that the caller may not see.
+pub(super) async fn forward(caller: Caller<'_>, mut request: Request) -> Response {
+    let deletion = match &mut request {
+        Request::Pend(pend) => {
+            // The offsets are stored in the coordinator's log, so that partition joins the transaction.
+            pend.enrol.partition = caller.groups.partition(&pend.commit.group).unwrap_or(pend.enrol.partition);
+            None
+        }
+        Request::Delete { group } => Some(format!("delete group {group}")),
+        Request::DeleteOffsets { group, partitions } if !partitions.is_empty() => {
+            Some(offsets::audit_text("delete", group, partitions.iter().map(|(topic, _)| topic)))
+        }
+        _ => None,
+    };
+    let lists_all = matches!(request, Request::Fetch(Fetch { partitions: None, .. }));
+    let mut response = caller.groups.call(request).await;
+    let deleted = match &mut response {
+        Response::Fetch(Ok(found)) if lists_all => {
+            found.retain(|at| may_describe(caller, &at.topic));
+            false
+        }
+        Response::Delete(outcome) => outcome.is_ok(),
+        Response::DeleteOffsets(Ok(outcomes)) => outcomes.iter().any(Result::is_ok),
+        _ => false,
+    };
+    if let Some(what) = deletion.filter(|_| deleted) {
+        caller.audit_operation(what);
+    }
+    response
+}
+
+/// The visible groups of all coordinators on this gateway.
+pub async fn list(caller: Caller<'_>, filter: &List) -> Result<Vec<Listed>, ErrorCode> {
+    Ok(visible(caller, caller.groups.list(filter).await?))
+}
+
+/// The visible groups of the coordinator with this index, in the order of names.
+pub async fn list_one(caller: Caller<'_>, index: u32) -> Result<Vec<Listed>, ErrorCode> {
+    Ok(visible(caller, caller.groups.list_one(index).await?))
+}
+
+/// Describe on the cluster shows all groups.
+fn visible(caller: Caller<'_>, mut groups: Vec<Listed>) -> Vec<Listed> {
+    if !caller.may(Operation::Describe, Resource::Cluster) {
+        groups.retain(|listed| caller.may(Operation::Describe, Resource::Group(&listed.group)));
+    }
+    groups
+}
+
+/// Members and committed offsets. Requires Describe on the group.
+pub async fn summarize(caller: Caller<'_>, name: &str) -> Result<Summary, Refusal> {
+    let request = Request::ConsumerDescribe { group: name.to_owned() };
+    authorize_group(caller, &request)?;
+    let mut summary = match forward(caller, request).await {
+        Response::ConsumerDescribe(Ok(group)) => of_consumer(group),
+        // It is a classic group, or does not exist.
+        Response::ConsumerDescribe(Err(ErrorCode::UnknownGroup)) => {
+            match forward(caller, Request::Describe { group: name.to_owned() }).await {
+                Response::Describe(group) => of_classic(group)?,
+                other => return Err(failure(&other)),
+            }
+        }
+        other => return Err(failure(&other)),
+    };
+    let fetch = Fetch { group: name.to_owned(), member: None, partitions: None, stable: false };
+    summary.offsets = match forward(caller, Request::Fetch(fetch)).await {
+        Response::Fetch(Ok(offsets)) => offsets,
+        other => return Err(failure(&other)),
+    };
+    if summary.state == DEAD && summary.offsets.is_empty() {
+        return Err(ErrorCode::UnknownGroup.into());
+    }
+    summary.members.iter_mut().for_each(|member| member.assigned.retain(|(topic, _)| may_describe(caller, topic)));
+    Ok(summary)
+}
+
+fn of_consumer(group: ConsumerDescribed) -> Summary {
+    let members = group.members.into_iter().map(|member| Member {
+        who: member.who,
+        client_id: member.client_id,
+        client_host: member.client_host,
+        assigned: member.assigned.into_iter().map(|(_, topic, partitions)| (topic, partitions)).collect(),
     });
-    let group = GroupInfo {
-        name: name.to_owned(),
-        state: described.state.to_owned(),
-        kind: "consumer".to_owned(),
-        protocol_type: "consumer".to_owned(),
-        ..GroupInfo::default()
-    };
-    (group, described.assignor, members.collect())
+    let (kind, protocol_type) = ("consumer", "consumer".to_owned());
+    Summary {
+        state: group.state,
+        kind,
+        protocol_type,
+        assignor: group.assignor,
+        members: members.collect(),
+        offsets: Vec::new(),
+    }
 }
 
-fn of_classic(described: core::Described) -> Result<(GroupInfo, String, Vec<GroupMember>), ErrorInfo> {
-    if let Some(code) = described.error.filter(|code| *code != ErrorCode::UnknownGroup) {
-        return Err(refused(code, &format!("group {:?}", described.group)));
+fn of_classic(group: Described) -> Result<Summary, ErrorCode> {
+    if let Some(code) = group.error.filter(|code| *code != ErrorCode::UnknownGroup) {
+        return Err(code);
     }
-    // Members of other kinds assign in forms that only they know.
-    let consumers = described.protocol_type == "consumer";
-    let members = described.members.into_iter().map(|member| {
-        let assigned = match consumers {
-            true => member_assignment(member.assignment).unwrap_or_default(),
-            false => Vec::new(),
-        };
-        shown(member.who, member.client_id, member.client_host, assigned)
+    // Other protocol types, such as Connect's, have assignment formats of their own.
+    let consumers = group.protocol_type == "consumer";
+    let members = group.members.into_iter().map(|member| Member {
+        who: member.who,
+        client_id: member.client_id,
+        client_host: member.client_host,
+        assigned: if consumers { member_assignment(member.assignment).unwrap_or_default() } else { Vec::new() },
     });
-    let members = members.collect();
-    let group = GroupInfo {
-        name: described.group,
-        state: described.state.to_owned(),
-        kind: "classic".to_owned(),
-        protocol_type: described.protocol_type,
-        ..GroupInfo::default()
-    };
-    Ok((group, described.protocol, members))
+    let (members, protocol_type) = (members.collect(), group.protocol_type);
+    Ok(Summary {
+        state: group.state,
+        kind: "classic",
+        protocol_type,
+        assignor: group.protocol,
+        members,
+        offsets: Vec::new(),
+    })
 }
 
-fn shown(who: Identity, client_id: String, host: String, assigned: Vec<(String, Vec<i32>)>) -> GroupMember {
-    let count = assigned.iter().map(|(_, held)| held.len()).sum::<usize>();
-    let mut room = ASSIGNED_MAX;
-    let listed = assigned.into_iter().map_while(|(topic, mut partitions)| {
-        partitions.truncate(room);
-        room -= partitions.len();
-        (!partitions.is_empty()).then_some(AssignedTopic { topic, partitions })
-    });
-    GroupMember {
-        id: who.member,
-        instance: who.instance,
-        client_id,
-        host,
-        assigned: listed.collect(),
-        assigned_count: u32::try_from(count).unwrap_or(u32::MAX),
-    }
+/// Every topic name in the description. A deleted topic has an empty one.
+fn topics_of(group: &ConsumerDescribed) -> BTreeSet<&String> {
+    let assigned = group.members.iter().flat_map(|member| member.assigned.iter().chain(&member.target));
+    let subscribed = group.members.iter().flat_map(|member| &member.topics);
+    assigned.map(|(_, name, _)| name).chain(subscribed).filter(|name| !name.is_empty()).collect()
 }
 
-/// As much as one answer holds of what lies behind the places that the request names.
-fn page(request: &DescribeGroup, mut whole: DescribedGroup, offsets: Vec<core::Fetched>) -> DescribedGroup {
-    let mut room = ANSWER_BYTES;
-    let members = std::mem::take(&mut whole.members);
-    for member in members.into_iter().filter(|member| member.id > request.after_member) {
-        let assigned = member.assigned.iter().map(|held| held.topic.len() + 5 * held.partitions.len()).sum::<usize>();
-        if !take(&mut room, member.id.len() + member.client_id.len() + member.host.len() + assigned) {
-            whole.more = true;
-            return whole;
-        }
-        whole.members.push(member);
-    }
-    let after = request.after_offset.as_ref().map(|at| (at.topic.as_str(), at.partition));
-    for found in offsets.into_iter().filter(|at| after.is_none_or(|after| (at.topic.as_str(), at.partition) > after)) {
-        if !take(&mut room, found.topic.len() + found.metadata.len()) {
-            whole.more = true;
-            return whole;
-        }
-        whole.offsets.push(committed(found));
-    }
-    whole
+fn may_describe(caller: Caller<'_>, topic: &str) -> bool {
+    caller.may(Operation::Describe, Resource::Topic(topic))
 }
 
-/// Takes an item's room. One always fits into an answer that has nothing yet.
-fn take(room: &mut usize, texts: usize) -> bool {
-    let fits = *room == ANSWER_BYTES || *room >= texts + ITEM_BYTES;
-    *room = room.saturating_sub(texts + ITEM_BYTES);
-    fits
-}
-
-pub async fn reset_offsets(caller: Caller<'_>, request: ResetOffsets) -> Result<Done, ErrorInfo> {
-    caller.demand(Operation::Read, Resource::Group(&request.group))?;
-    let subject = format!("group {:?}", request.group);
-    if let Some(bad) = request.offsets.iter().find(|at| at.offset < 0) {
-        let message = format!("offset {} of {}/{}: offsets begin at 0", bad.offset, bad.topic, bad.partition);
-        return Err(ErrorInfo::new(ErrorCode::InvalidRequest, message));
-    }
-    caller.groups.catch_up().await;
-    // Before anything is stored: a commit stores the good ones of its partitions.
-    let known = |at: &&CommittedOffset| {
-        caller.gateway.view.read(|state| {
-            let topic = state.topic_by_name(&at.topic);
-            usize::try_from(at.partition).ok().zip(topic).is_some_and(|(index, topic)| index < topic.partitions.len())
-        })
-    };
-    if let Some(bad) = request.offsets.iter().find(|at| !known(at)) {
-        let message = format!("there is no partition {}/{}", bad.topic, bad.partition);
-        return Err(ErrorInfo::new(ErrorCode::UnknownPartition, message));
-    }
-    let commit = core::Commit {
-        group: request.group.clone(),
-        who: Identity::default(),
-        generation: -1,
-        knows_epochs: true,
-        retention: None,
-        offsets: request.offsets.into_iter().map(to_offset).collect(),
-    };
-    if commit.offsets.is_empty() {
-        return Err(ErrorInfo::new(ErrorCode::InvalidRequest, "the request names no offsets"));
-    }
-    // Makes the internal topic if there is none yet.
-    let coordinator = caller.groups.coordinator_of(&request.group).await;
-    coordinator.map_err(|code| refused(code, &subject))?;
-    let outcomes = match call(caller, core::Request::Commit(commit)).await? {
-        core::Response::Commit(outcomes) => outcomes,
-        _ => return Err(unexpected()),
-    };
-    match outcomes.into_iter().find_map(Result::err) {
-        None => Ok(Done { revision: caller.gateway.view.revision() }),
-        // A commit of somebody who is no member: there are members.
-        Some(ErrorCode::UnknownMember) => {
-            let message = format!("{subject} has members: stop them, or wait for their sessions to end, and try again");
-            Err(ErrorInfo::new(ErrorCode::GroupNotEmpty, message))
-        }
-        Some(code) => Err(refused(code, &subject)),
-    }
-}
-
-pub(super) fn to_offset(at: CommittedOffset) -> core::CommitOffset {
-    let CommittedOffset { topic, partition, offset, leader_epoch, metadata } = at;
-    core::CommitOffset { topic, partition, offset, leader_epoch, metadata }
-}
-
-/// Asks the coordinator, which must be here.
-pub(super) async fn call(caller: Caller<'_>, request: core::Request) -> Result<core::Response, ErrorInfo> {
-    let group = request.group().unwrap_or_default().to_owned();
-    let response = caller.groups.call(request).await;
-    match response.refusal() {
-        Some(ErrorCode::NotCoordinator) => Err(caller.groups.not_here(caller.groups.index_of(&group).unwrap_or(0))),
-        Some(ErrorCode::CoordinatorUnavailable) if caller.groups.index_of(&group).is_none() => Err(unknown(&group)),
-        Some(code @ (ErrorCode::CoordinatorLoading | ErrorCode::CoordinatorUnavailable)) => {
-            Err(refused(code, &format!("group {group:?}")))
-        }
-        _ => Ok(response),
-    }
-}
-
-pub(super) fn refused(code: ErrorCode, subject: &str) -> ErrorInfo {
-    let why = match code {
-        ErrorCode::CoordinatorLoading => "its coordinator is reading its state: try again",
-        ErrorCode::CoordinatorUnavailable => "its coordinator can't serve it now: try again",
-        ErrorCode::UnknownPartition => "the cluster has no such coordinator",
-        ErrorCode::InvalidGroupId => "a group's name can't be empty",
-        ErrorCode::OffsetMetadataTooLarge => "the metadata of an offset is too large",
-        _ => "refused",
-    };
-    ErrorInfo::new(code, format!("{subject}: {why}"))
-}
-
-fn unknown(group: &str) -> ErrorInfo {
-    let message = format!("there is no group {group:?}; `esker group list` shows those that there are");
-    ErrorInfo::new(ErrorCode::UnknownGroup, message)
-}
-
-pub(super) fn unexpected() -> ErrorInfo {
-    ErrorInfo::new(ErrorCode::Internal, "the coordinator answered with something else")
+/// The error in a response that is not the expected success.
+pub(super) fn failure(response: &Response) -> Refusal {
+    response.refusal().unwrap_or(ErrorCode::Internal).into()
 }

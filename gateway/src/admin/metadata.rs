@@ -4,11 +4,14 @@ use esker_metadata_core::rights::Operation;
 use esker_metadata_core::{State, TopicRecord};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, TopicId};
-use esker_wire::native::{GatewayInfo, GetMetadata, KeyValue, Metadata, MetadataCursor, PartitionInfo, TopicInfo};
+use esker_wire::native::{
+    GROUP_TOPIC, GatewayInfo, GetMetadata, KeyValue, Metadata, MetadataCursor, PartitionInfo, TRANSACTION_TOPIC,
+    TopicInfo,
+};
 use tokio::time::Instant;
 
-use super::Caller;
 use super::placement::{LOOK_WAIT, placed};
+use super::{Caller, configs};
 use crate::auth::Resource;
 use crate::gateway::addresses;
 
@@ -18,7 +21,40 @@ const PARTITIONS_MAX: usize = 12_000;
 const TOPICS_MAX: usize = 4_000;
 const REVISION_WAIT: Duration = Duration::from_secs(1);
 
+/// The config that a producer needs to size its batches.
+const BATCH_LIMIT: &str = "max.message.bytes";
+
 pub async fn get(caller: Caller<'_>, request: GetMetadata) -> Result<Metadata, ErrorInfo> {
+    catch_up(caller, &request).await;
+    let may_see = |name: &str| caller.may(Operation::Describe, Resource::Topic(name));
+    let mut metadata = caller.gateway.view.read(|state| describe(state, &request, may_see));
+    for topic in &mut metadata.topics {
+        if !topic.settings.is_empty() && !configs::may_describe_topic(caller, &topic.name) {
+            let writes = caller.may(Operation::Write, Resource::Topic(&topic.name));
+            topic.settings.retain(|setting| writes && setting.key == BATCH_LIMIT);
+        }
+    }
+    Ok(metadata)
+}
+
+/// Where the coordinators of groups or transactions are. Like the list of gateways this requires no permission: it names no group
+/// or transactional id, and each coordinator authorizes the requests that it receives.
+pub async fn coordinators(caller: Caller<'_>, request: GetMetadata) -> Result<Metadata, ErrorInfo> {
+    if !matches!(&request.topics[..], [name] if name == GROUP_TOPIC || name == TRANSACTION_TOPIC) {
+        let message = format!("a request for coordinators must name either {GROUP_TOPIC} or {TRANSACTION_TOPIC}");
+        return Err(ErrorInfo::new(ErrorCode::InvalidRequest, message));
+    }
+    catch_up(caller, &request).await;
+    let mut metadata = caller.gateway.view.read(|state| describe(state, &request, |_| true));
+    for topic in &mut metadata.topics {
+        topic.settings.clear();
+        topic.partitions.iter_mut().for_each(|partition| (partition.log_start, partition.segments) = (0, 0));
+    }
+    Ok(metadata)
+}
+
+/// Waits briefly for the requested revision, and for the leaders of the named topics.
+async fn catch_up(caller: Caller<'_>, request: &GetMetadata) {
     let view = &caller.gateway.view;
     if request.revision_min > view.revision() {
         // Late: the answer says by its revision how old it is.
@@ -31,11 +67,9 @@ pub async fn get(caller: Caller<'_>, request: GetMetadata) -> Result<Metadata, E
         });
         placed(view, &named, Instant::now() + LOOK_WAIT).await;
     }
-    Ok(view.read(|state| describe(caller, state, &request)))
 }
 
-fn describe(caller: Caller<'_>, state: &State, request: &GetMetadata) -> Metadata {
-    let may_see = |name: &str| caller.may(Operation::Describe, Resource::Topic(name));
+fn describe(state: &State, request: &GetMetadata, may_see: impl Fn(&str) -> bool) -> Metadata {
     let mut page = Page::default();
     let from = request.from.clone().unwrap_or_default();
     if request.topics.is_empty() {

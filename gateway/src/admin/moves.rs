@@ -12,7 +12,7 @@ use esker_wire::native;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::Caller;
+use super::{Caller, changes};
 use crate::auth::Resource;
 use crate::gateway::Gateway;
 use crate::shard::transfers::internal_address;
@@ -36,12 +36,21 @@ pub async fn move_partition(
         .ok_or_else(|| ErrorInfo::new(ErrorCode::UnknownNode, format!("there is no gateway named {:?}", request.to)))?;
     let name = |id| gateway.view.read(|state| state.gateway(id).map(|gateway| gateway.name.clone()));
     let from = record.owner.as_ref().and_then(|owner| name(owner.gateway)).unwrap_or_default();
-    let moved = relocate(gateway, record.id, session_of(gateway, &target)?).await?;
+    let moved = move_to(caller, record.id, &target).await?;
     let pause_us = u64::try_from(moved.pause.as_micros()).unwrap_or(u64::MAX);
     Ok(native::MovedPartition { epoch: moved.epoch.0, pause_us, from, to: request.to })
 }
 
-pub fn session_of(gateway: &Gateway, target: &GatewayRecord) -> Result<SessionId, ErrorInfo> {
+/// Moves a partition for a caller that has Alter on the cluster.
+pub async fn move_to(caller: Caller<'_>, partition: PartitionId, target: &GatewayRecord) -> Result<Moved, ErrorInfo> {
+    let gateway = caller.gateway;
+    let moved = relocate(gateway, partition, session_of(gateway, target)?).await;
+    let name = gateway.view.read(|state| changes::partition(state, partition));
+    caller.audit_outcome(format!("move {name} to gateway {}", target.name), &moved);
+    moved
+}
+
+fn session_of(gateway: &Gateway, target: &GatewayRecord) -> Result<SessionId, ErrorInfo> {
     let live = target.session.filter(|session| gateway.view.read(|state| state.session(*session).is_some()));
     let refuse = |why: &str| ErrorInfo::new(ErrorCode::InvalidRequest, format!("gateway {:?} {why}", target.name));
     match live {

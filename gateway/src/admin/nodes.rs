@@ -16,7 +16,7 @@ pub async fn drain_gateway(caller: Caller<'_>, request: DrainNode) -> Result<Dra
     let gateway = view.read(|state| state.gateway_by_name(&request.name).map(|gateway| gateway.id));
     let gateway = gateway.ok_or_else(|| unknown("gateway", &request.name))?;
     let command = Command::DrainGateway(DrainGateway { gateway, draining: !request.cancel });
-    let (revision, _) = caller.gateway.propose_one(command).await?;
+    let (revision, _) = caller.propose(command).await?;
     let remaining = view.read(|state| {
         let owned = state.partitions().filter(|p| p.owner.as_ref().is_some_and(|owner| owner.gateway == gateway));
         owned.count() as u64
@@ -31,7 +31,7 @@ pub async fn drain_bookie(caller: Caller<'_>, request: DrainNode) -> Result<Drai
     let bookie = view.read(|state| state.bookie_by_name(&request.name).map(|bookie| bookie.id));
     let bookie = bookie.ok_or_else(|| unknown("bookie", &request.name))?;
     let command = Command::DrainBookie(DrainBookie { bookie, draining: !request.cancel });
-    let (revision, _) = caller.gateway.propose_one(command).await?;
+    let (revision, _) = caller.propose(command).await?;
     let duty = view.read(|state| state.duty(bookie));
     Ok(Drained {
         revision,
@@ -46,7 +46,7 @@ pub async fn drain_bookie(caller: Caller<'_>, request: DrainNode) -> Result<Drai
 pub async fn replace_bookie(caller: Caller<'_>, request: ReplaceBookie) -> Result<Done, ErrorInfo> {
     caller.demand(Operation::Alter, Resource::Cluster)?;
     let lost = caller.gateway.view.read(|state| to_lose(state, &request))?;
-    let (revision, _) = caller.gateway.propose_one(lost.into()).await?;
+    let (revision, _) = caller.propose(lost).await?;
     tracing::warn!(bookie = request.name, by = %caller.principal.name, "the disk of a bookie was given up");
     Ok(Done { revision })
 }
@@ -82,7 +82,7 @@ pub async fn forget(caller: Caller<'_>, request: native::ForgetNode) -> Result<D
         }
         return Err(unknown("gateway or bookie", &request.name));
     };
-    let (revision, _) = caller.gateway.propose_one(ForgetNode { node }.into()).await?;
+    let (revision, _) = caller.propose(ForgetNode { node }).await?;
     Ok(Done { revision })
 }
 

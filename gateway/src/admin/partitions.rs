@@ -1,15 +1,14 @@
 use std::time::Duration;
 
 use esker_metadata_core::CleanupPolicy;
-use esker_metadata_core::rights::{Operation, ResourceKind};
+use esker_metadata_core::rights::Operation;
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Offset};
 use esker_wire::native;
 use tokio::sync::oneshot;
 
-use super::Caller;
+use super::{Caller, changes, producers};
 use crate::auth::Resource;
-use crate::gateway::Gateway;
 use crate::partition::Handle;
 use crate::read::{find_position, outside};
 use crate::shard::Control;
@@ -20,9 +19,7 @@ pub async fn init_producer(
     caller: Caller<'_>,
     request: native::InitProducer,
 ) -> Result<native::InitializedProducer, ErrorInfo> {
-    if !caller.allows_some(Operation::Write, ResourceKind::Topic) {
-        caller.demand(Operation::IdempotentWrite, Resource::Cluster)?;
-    }
+    producers::authorize_idempotent(caller)?;
     // Partitions learn of a higher epoch from the batches that carry it: raising it needs no one else.
     let raised =
         i16::try_from(request.epoch).ok().and_then(|epoch| epoch.checked_add(1)).filter(|_| request.producer_id != 0);
@@ -66,12 +63,13 @@ pub async fn delete_records(
         .await?;
     let handle = gateway.owned(record.id).await?;
     gateway.recovered(&handle, READY_WAIT).await?;
-    let log_start = delete_before(gateway, &handle, request.before_offset).await?;
+    let log_start = delete_before(caller, &handle, request.before_offset).await?;
     Ok(native::DeletedRecords { log_start })
 }
 
 /// Deletes the records before an offset; -1 = all that there are. Gives where the log starts now.
-pub async fn delete_before(gateway: &Gateway, handle: &Handle, offset: Offset) -> Result<Offset, ErrorInfo> {
+pub async fn delete_before(caller: Caller<'_>, handle: &Handle, offset: Offset) -> Result<Offset, ErrorInfo> {
+    let gateway = caller.gateway;
     let policy =
         gateway.view.read(|state| state.topic(handle.topic).map(|topic| state.effective(topic).cleanup_policy));
     if policy == Some(CleanupPolicy::Compact) {
@@ -86,7 +84,13 @@ pub async fn delete_before(gateway: &Gateway, handle: &Handle, offset: Offset) -
     let (reply, outcome) = oneshot::channel();
     gateway.shards.tell(handle.id, Control::DeleteRecords { partition: handle.id, before, reply }).await;
     match outcome.await {
-        Ok(Ok(completed)) => Ok(completed.base_offset),
+        Ok(Ok(completed)) => {
+            if before > news.log_start {
+                let name = gateway.view.read(|state| changes::partition(state, handle.id));
+                caller.audit_operation(format!("delete records of {name} before offset {before}"));
+            }
+            Ok(completed.base_offset)
+        }
         Ok(Err(refusal)) => Err(ErrorInfo::new(refusal.code, refusal.reason)),
         Err(_) => Err(gateway.not_owner(handle.id, ErrorCode::Moved)),
     }

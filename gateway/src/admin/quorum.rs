@@ -27,25 +27,27 @@ pub async fn list(caller: Caller<'_>, _: ListVoters) -> Result<ListedVoters, Err
 }
 
 pub async fn add(caller: Caller<'_>, AddVoter { address }: AddVoter) -> Result<ListedVoters, ErrorInfo> {
-    change(caller, AdminAsk::Add(AddMember { address })).await
+    let what = format!("add voter {address}");
+    change(caller, AdminAsk::Add(AddMember { address }), what).await
 }
 
 pub async fn remove(caller: Caller<'_>, RemoveVoter { member }: RemoveVoter) -> Result<ListedVoters, ErrorInfo> {
-    change(caller, AdminAsk::Remove(RemoveMember { member })).await
+    let what = format!("remove voter {member}");
+    change(caller, AdminAsk::Remove(RemoveMember { member }), what).await
 }
 
 pub async fn finalize(caller: Caller<'_>, request: Finalize) -> Result<Finalized, ErrorInfo> {
     caller.demand(Operation::Alter, Resource::Cluster)?;
     let version = request.version_min.max(VERSION_MAX);
-    caller.gateway.propose_one(FinalizeVersion { version }.into()).await?;
+    caller.propose(FinalizeVersion { version }).await?;
     Ok(Finalized { version })
 }
 
-async fn change(caller: Caller<'_>, ask: AdminAsk) -> Result<ListedVoters, ErrorInfo> {
+async fn change(caller: Caller<'_>, ask: AdminAsk, what: String) -> Result<ListedVoters, ErrorInfo> {
     caller.demand(Operation::Alter, Resource::Cluster)?;
     // No error that clients repeat: they give this call minutes, and the operator would hear nothing for so long.
     let no_leader = |why: &str| ErrorInfo::new(ErrorCode::Precondition, format!("{why}: see `esker cluster check`"));
-    match ask_leader(caller.gateway, ask, CHANGE).await {
+    let outcome = match ask_leader(caller.gateway, ask, CHANGE).await {
         Ok(AdminReply::Members(now)) => {
             let names: Vec<&str> = now.members.iter().map(|member| member.name.as_str()).collect();
             tracing::info!(by = %caller.principal.name, ?names, "the members of the metadata quorum were changed");
@@ -59,7 +61,9 @@ async fn change(caller: Caller<'_>, ask: AdminAsk) -> Result<ListedVoters, Error
             let text = format!("{error}: `esker metadata list` shows whether it was done");
             Err(ErrorInfo::new(ErrorCode::TimedOutUnknown, text))
         }
-    }
+    };
+    caller.audit_outcome(what, &outcome);
+    outcome
 }
 
 pub(super) async fn ask_leader(gateway: &Gateway, ask: AdminAsk, timeout: Duration) -> Result<AdminReply, RpcError> {

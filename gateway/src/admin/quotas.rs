@@ -1,49 +1,61 @@
-//! What users, clients, addresses and tenants may use up.
+//! Quotas of users, client ids, addresses and tenants.
+
+use std::sync::Arc;
 
 use esker_metadata_core::rights::Operation;
 use esker_metadata_core::{AlterQuota, Command, QuotaFor, QuotaRecord, QuotaValue, Rate};
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
-use esker_wire::native::{self, Done, ListedQuotas, QuotaInfo, QuotaRate};
 
 use super::Caller;
 use crate::auth::Resource;
 use crate::quotas::KINDS;
 
-/// Rows in one answer.
-const ROWS_MAX: usize = 500;
+/// Below this `cluster.version` the state machine requires Alter on the cluster of a named caller, so the command names none.
+const ALTER_CONFIGS_VERSION: u32 = 8;
 
-pub async fn alter(caller: Caller<'_>, request: native::AlterQuota) -> Result<Done, ErrorInfo> {
-    caller.demand(Operation::AlterConfigs, Resource::Cluster)?;
-    let invalid = |reason: String| ErrorInfo::new(ErrorCode::InvalidRequest, reason);
-    let quota = request.quota.ok_or_else(|| invalid("the request names no quota".to_owned()))?;
-    let value = |QuotaRate { key, rate }: QuotaRate| {
-        let kind = KINDS.iter().find(|(name, _)| *name == key).map(|(_, kind)| *kind);
-        let known = || KINDS.map(|(name, _)| name).join(", ");
-        let kind = kind.ok_or_else(|| invalid(format!("there is no quota {key:?}; there are {}", known())))?;
-        let above = |rate| Rate::new(rate).ok_or_else(|| invalid(format!("{key} must be above 0")));
-        Ok(QuotaValue { kind, rate: rate.map(above).transpose()? })
-    };
-    let values = quota.rates.into_iter().map(value).collect::<Result<_, ErrorInfo>>()?;
-    let whom = QuotaFor { user: quota.user, client: quota.client, address: quota.address, tenant: quota.tenant };
-    let command = AlterQuota { by: caller.principal.asker(), whom, values, validate_only: false };
-    let (revision, _) = caller.gateway.propose_one(Command::AlterQuota(command)).await?;
-    Ok(Done { revision })
+pub struct QuotaChange {
+    pub entity: QuotaFor,
+    /// By Kafka's keys. None removes the limit.
+    pub rates: Vec<(String, Option<f64>)>,
 }
 
-pub async fn list(caller: Caller<'_>, request: native::ListQuotas) -> Result<ListedQuotas, ErrorInfo> {
+/// Requires DescribeConfigs on the cluster.
+pub fn list(caller: Caller<'_>) -> Result<Vec<Arc<QuotaRecord>>, ErrorInfo> {
     caller.demand(Operation::DescribeConfigs, Resource::Cluster)?;
-    let info = |quota: &QuotaRecord| {
-        let QuotaFor { user, client, address, tenant } = quota.whom.clone();
-        let rate =
-            |(key, kind): &(&str, _)| Some(QuotaRate { key: (*key).to_owned(), rate: Some(quota.rate(*kind)?.get()) });
-        QuotaInfo { user, client, address, tenant, rates: KINDS.iter().filter_map(rate).collect() }
+    Ok(caller.gateway.view.read(|state| state.quotas().cloned().collect()))
+}
+
+/// The limits that are set, by Kafka's keys.
+pub fn rates(quota: &QuotaRecord) -> impl Iterator<Item = (String, f64)> {
+    KINDS.into_iter().filter_map(|(key, kind)| Some((key.to_owned(), quota.rate(kind)?.get())))
+}
+
+/// Requires AlterConfigs on the cluster. Returns revisions.
+pub async fn alter(
+    caller: Caller<'_>,
+    changes: Vec<Result<QuotaChange, ErrorInfo>>,
+    validate_only: bool,
+) -> Vec<Result<u64, ErrorInfo>> {
+    let authorized = caller.demand(Operation::AlterConfigs, Resource::Cluster);
+    let version = caller.gateway.view.read(|state| state.cluster().map_or(0, |cluster| cluster.version));
+    let by = caller.principal.asker().filter(|_| version >= ALTER_CONFIGS_VERSION);
+    let command = |change: QuotaChange| -> Result<Command, ErrorInfo> {
+        let values = change.rates.iter().map(|(key, rate)| value(key, *rate)).collect::<Result<_, _>>()?;
+        Ok(AlterQuota { by: by.clone(), whom: change.entity, values, validate_only }.into())
     };
-    let mut quotas: Vec<QuotaInfo> = caller.gateway.view.read(|state| {
-        let wanted = state.quotas().skip(request.skip as usize).take(ROWS_MAX + 1);
-        wanted.map(|quota| info(quota)).collect()
-    });
-    let more = quotas.len() > ROWS_MAX;
-    quotas.truncate(ROWS_MAX);
-    Ok(ListedQuotas { quotas, more })
+    let commands = changes.into_iter().map(|change| authorized.clone().and(change).and_then(command)).collect();
+    caller.propose_each(commands).await.into_iter().map(|outcome| Ok(outcome?.0)).collect()
+}
+
+fn value(key: &str, rate: Option<f64>) -> Result<QuotaValue, ErrorInfo> {
+    let invalid = |reason: String| ErrorInfo::new(ErrorCode::InvalidRequest, reason);
+    let Some((_, kind)) = KINDS.into_iter().find(|(name, _)| *name == key) else {
+        return Err(invalid(format!(
+            "there is no quota {key:?}; there are {}",
+            KINDS.map(|(name, _)| name).join(", ")
+        )));
+    };
+    let positive = |rate| Rate::new(rate).ok_or_else(|| invalid(format!("{key} must be above 0")));
+    Ok(QuotaValue { kind, rate: rate.map(positive).transpose()? })
 }

@@ -1,131 +1,236 @@
+//! Creating, growing and deleting topics.
+
 use std::sync::Arc;
+use std::time::Duration;
 
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{
-    AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic, QuotaKind, Reply, Setting, TopicRecord,
-};
+use esker_metadata_core::{AddPartitions, Command, CreateTopic, DeleteTopic, Setting, TopicRecord};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, TopicId};
-use esker_wire::native;
 use tokio::time::Instant;
 
-use super::Caller;
-use super::placement::{MADE_WAIT, placed};
+use super::configs::{self, Target};
+use super::placement::placed;
+use super::{Caller, Mutations};
 use crate::auth::Resource;
-use crate::gateway::{Gateway, unknown_topic};
+use crate::gateway::unknown_topic;
 use crate::ids::random;
 
-pub async fn create(caller: Caller<'_>, request: native::CreateTopic) -> Result<native::CreatedTopic, ErrorInfo> {
+/// Applies to all items of a request.
+pub struct Options<'a> {
+    /// Run the checks, change nothing, and charge no quota.
+    pub validate_only: bool,
+    /// How long to wait for the leaders of new partitions.
+    pub leader_wait: Duration,
+    pub mutations: Mutations<'a>,
+}
+
+#[derive(Default)]
+pub struct NewTopic {
+    pub name: String,
+    /// A retry with the same id succeeds. None: the gateway generates one.
+    pub id: Option<TopicId>,
+    /// None: the cluster's default.
+    pub partitions: Option<u32>,
+    /// None: the cluster's default.
+    pub replication_factor: Option<u32>,
+    pub configs: Vec<Setting>,
+}
+
+pub struct Created {
+    pub id: TopicId,
+    pub partitions: u32,
+    pub revision: u64,
+}
+
+pub enum TopicRef {
+    Name(String),
+    Id(TopicId),
+    /// Fails if the topic of this name was recreated with another id.
+    Both(String, TopicId),
+}
+
+pub struct Deleted {
+    pub topic: Arc<TopicRecord>,
+    pub revision: u64,
+}
+
+impl Options<'_> {
+    async fn charge(&mut self, caller: Caller<'_>, partitions: usize) -> Result<(), ErrorInfo> {
+        match self.validate_only {
+            true => Ok(()),
+            false => self.mutations.charge(caller, partitions).await,
+        }
+    }
+
+    async fn await_leaders(&self, caller: Caller<'_>, topics: &[TopicId]) {
+        if !self.validate_only && !self.leader_wait.is_zero() {
+            placed(&caller.gateway.view, topics, Instant::now() + self.leader_wait).await;
+        }
+    }
+}
+
+/// Requires Create on the cluster or on the topic.
+pub async fn create(
+    caller: Caller<'_>,
+    topics: Vec<Result<NewTopic, ErrorInfo>>,
+    options: &mut Options<'_>,
+) -> Vec<Result<Created, ErrorInfo>> {
+    let default = caller.gateway.view.read(|state| state.cluster().map_or(1, |cluster| cluster.default_partitions));
+    let (mut commands, mut planned) = (Vec::new(), Vec::new());
+    for topic in topics {
+        let partitions = topic.as_ref().ok().and_then(|topic| topic.partitions).unwrap_or(default);
+        let command = match topic.and_then(|topic| creation(caller, topic, options.validate_only)) {
+            Ok(command) => options.charge(caller, partitions as usize).await.map(|()| command),
+            Err(error) => Err(error),
+        };
+        planned.push((command.as_ref().map(|command| command.id).unwrap_or_default(), partitions));
+        commands.push(command.map(Command::CreateTopic));
+    }
+    let outcomes = caller.propose_each(commands).await.into_iter().zip(planned);
+    let created: Vec<_> = outcomes
+        .map(|(outcome, (id, partitions))| outcome.map(|(revision, _)| Created { id, partitions, revision }))
+        .collect();
+    let ids: Vec<TopicId> = created.iter().flatten().map(|created| created.id).collect();
+    options.await_leaders(caller, &ids).await;
+    created
+}
+
+fn creation(caller: Caller<'_>, topic: NewTopic, validate_only: bool) -> Result<CreateTopic, ErrorInfo> {
     if !caller.may(Operation::Create, Resource::Cluster) {
-        caller.demand(Operation::Create, Resource::Topic(&request.name))?;
+        caller.demand(Operation::Create, Resource::Topic(&topic.name))?;
     }
-    let id = match request.topic_id.is_empty() {
-        true => TopicId::from_random(random()?),
-        false => TopicId::from_slice(&request.topic_id)
-            .ok_or_else(|| ErrorInfo::new(ErrorCode::InvalidRequest, "a topic id has 16 bytes"))?,
-    };
-    let settings = set(request.settings);
-    check_settings(caller.gateway, &settings)?;
-    let command = CreateTopic {
-        id,
-        name: request.name,
-        partitions: request.partitions,
-        replication: None,
-        settings,
+    configs::check_topic_configs(caller.gateway, &topic.configs)?;
+    Ok(CreateTopic {
+        id: topic.id.map_or_else(|| random().map(TopicId::from_random), Ok)?,
+        name: topic.name,
+        partitions: topic.partitions.unwrap_or(0),
+        replication: topic.replication_factor,
+        settings: topic.configs,
         internal: false,
-        validate_only: false,
+        validate_only,
+    })
+}
+
+/// Requires Delete on the cluster or on the topic.
+pub async fn delete(
+    caller: Caller<'_>,
+    topics: Vec<Result<TopicRef, ErrorInfo>>,
+    mutations: &mut Mutations<'_>,
+) -> Vec<Result<Deleted, ErrorInfo>> {
+    let mut found = Vec::new();
+    for topic in topics {
+        found.push(match topic.and_then(|topic| deletable(caller, &topic)) {
+            Ok(topic) => mutations.charge(caller, topic.partitions.len()).await.map(|()| topic),
+            Err(error) => Err(error),
+        });
+    }
+    let commands =
+        found.iter().map(|topic| topic.clone().map(|topic| DeleteTopic { topic: topic.id }.into())).collect();
+    let outcomes = caller.propose_each(commands).await.into_iter().zip(found);
+    outcomes.map(|(outcome, topic)| Ok(Deleted { revision: outcome?.0, topic: topic? })).collect()
+}
+
+fn deletable(caller: Caller<'_>, topic: &TopicRef) -> Result<Arc<TopicRecord>, ErrorInfo> {
+    let may_delete_any = caller.may(Operation::Delete, Resource::Cluster);
+    let name = match topic {
+        TopicRef::Name(name) | TopicRef::Both(name, _) => name,
+        TopicRef::Id(id) => {
+            let found = caller.gateway.view.read(|state| state.topic(*id).cloned());
+            let found =
+                found.ok_or_else(|| ErrorInfo::new(ErrorCode::UnknownTopicId, format!("no topic has the id {id}")))?;
+            if !may_delete_any {
+                caller.authorize_unnamed(Operation::Delete, Resource::Topic(&found.name))?;
+            }
+            return Ok(found);
+        }
     };
-    caller.quota.use_up(QuotaKind::Mutations, command.partitions.max(1) as usize).await;
-    match caller.gateway.propose_one(Command::CreateTopic(command)).await? {
-        (revision, Reply::Topic(topic)) => {
-            placed(&caller.gateway.view, &[topic.topic], Instant::now() + MADE_WAIT).await;
-            let partitions = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-            Ok(native::CreatedTopic { topic_id: topic.topic.0.to_vec(), partitions, revision })
-        }
-        _ => Err(ErrorInfo::new(ErrorCode::Internal, "metadata answered with something else")),
+    if !may_delete_any {
+        caller.demand(Operation::Delete, Resource::Topic(name))?;
     }
+    let found = by_name(caller, name)?;
+    if matches!(topic, TopicRef::Both(_, id) if *id != found.id) {
+        return Err(ErrorInfo::new(ErrorCode::UnknownTopicId, format!("topic {name:?} was deleted and recreated")));
+    }
+    Ok(found)
 }
 
-pub async fn delete(caller: Caller<'_>, request: native::DeleteTopic) -> Result<native::Done, ErrorInfo> {
-    if !caller.may(Operation::Delete, Resource::Cluster) {
-        caller.demand(Operation::Delete, Resource::Topic(&request.name))?;
+/// Raises the partition count of each topic to the given total, which must be higher. Requires Alter on the topic.
+pub async fn grow(
+    caller: Caller<'_>,
+    topics: Vec<Result<(String, u32), ErrorInfo>>,
+    options: &mut Options<'_>,
+) -> Vec<Result<(), ErrorInfo>> {
+    let (mut commands, mut ids) = (Vec::new(), Vec::new());
+    for topic in topics {
+        let growth = topic.and_then(|(name, total)| {
+            caller.demand(Operation::Alter, Resource::Topic(&name))?;
+            let topic = by_name(caller, &name)?;
+            if topic.partitions.len() == total as usize {
+                return Err(ErrorInfo::new(
+                    ErrorCode::InvalidPartitions,
+                    format!("topic {name:?} has {total} partitions already"),
+                ));
+            }
+            Ok((topic, total))
+        });
+        commands.push(match growth {
+            Ok((topic, total)) => {
+                ids.push(topic.id);
+                let command = AddPartitions { topic: topic.id, total, validate_only: options.validate_only };
+                options.charge(caller, added(&topic, total)).await.map(|()| command.into())
+            }
+            Err(error) => Err(error),
+        });
     }
-    let topic = topic(caller.gateway, &request.name)?;
-    if !request.topic_id.is_empty() && TopicId::from_slice(&request.topic_id) != Some(topic.id) {
-        let message = format!("topic {:?} was deleted and made again", request.name);
-        return Err(ErrorInfo::new(ErrorCode::UnknownTopicId, message));
-    }
-    caller.quota.use_up(QuotaKind::Mutations, topic.partitions.len()).await;
-    let (revision, _) = caller.gateway.propose_one(Command::DeleteTopic(DeleteTopic { topic: topic.id })).await?;
-    Ok(native::Done { revision })
+    let outcomes = caller.propose_each(commands).await;
+    options.await_leaders(caller, &ids).await;
+    outcomes.into_iter().map(|outcome| outcome.map(drop)).collect()
 }
 
-/// Partitions and settings change in one raft entry, after both have been found good.
-pub async fn alter(caller: Caller<'_>, request: native::AlterTopic) -> Result<native::Done, ErrorInfo> {
-    if request.partitions > 0 {
-        caller.demand(Operation::Alter, Resource::Topic(&request.name))?;
+/// Changes configs and the partition count in one raft entry, after both were validated. Requires the permissions of
+/// [`configs::alter`] and [`grow`]. The current count is accepted, so that the request can be retried. Returns the revision.
+pub async fn alter(
+    caller: Caller<'_>,
+    name: &str,
+    total: Option<u32>,
+    changes: Vec<Setting>,
+    options: &mut Options<'_>,
+) -> Result<u64, ErrorInfo> {
+    if total.is_some() {
+        caller.demand(Operation::Alter, Resource::Topic(name))?;
     }
-    if request.partitions == 0 || !(request.set.is_empty() && request.reset.is_empty()) {
-        caller.demand(Operation::AlterConfigs, Resource::Topic(&request.name))?;
+    if total.is_none() || !changes.is_empty() {
+        caller.demand(Operation::AlterConfigs, Resource::Topic(name))?;
     }
-    let topic = topic(caller.gateway, &request.name)?;
-    let reset = request.reset.into_iter().map(|name| Setting { name, value: None });
-    let settings: Vec<Setting> = set(request.set).into_iter().chain(reset).collect();
-    check_settings(caller.gateway, &settings)?;
-    let commands = |validate_only| {
-        let mut commands = Vec::new();
-        if !settings.is_empty() {
-            commands.push(Command::AlterTopic(AlterTopic {
-                topic: topic.id,
-                settings: settings.clone(),
-                validate_only,
-            }));
-        }
-        if request.partitions > 0 {
-            commands.push(Command::AddPartitions(AddPartitions {
-                topic: topic.id,
-                total: request.partitions,
-                validate_only,
-            }));
-        }
-        commands
+    let topic = by_name(caller, name)?;
+    let commands = |validate_only| -> Result<Vec<Command>, ErrorInfo> {
+        let target = Target::Topic(name.to_owned());
+        let altered = (!changes.is_empty()).then(|| configs::command(caller, target, changes.clone(), validate_only));
+        let grown = total.map(|total| Ok(AddPartitions { topic: topic.id, total, validate_only }.into()));
+        altered.into_iter().chain(grown).collect()
     };
-    if commands(true).is_empty() {
-        return Ok(native::Done { revision: caller.gateway.view.revision() });
+    let revision = propose_all(caller, commands(true)?).await?;
+    if options.validate_only {
+        return Ok(revision);
     }
-    let (mut revision, more) = (0, (request.partitions as usize).saturating_sub(topic.partitions.len()));
-    for validate_only in [true, false] {
-        if !validate_only {
-            caller.quota.use_up(QuotaKind::Mutations, more).await;
-        }
-        let (at, results) = caller.gateway.propose(commands(validate_only)).await?;
-        if let Some(reject) = results.into_iter().find_map(Result::err) {
-            return Err(ErrorInfo::new(reject.code, reject.reason));
-        }
-        revision = at;
+    options.charge(caller, total.map_or(0, |total| added(&topic, total))).await?;
+    let revision = propose_all(caller, commands(false)?).await?;
+    if total.is_some() {
+        options.await_leaders(caller, &[topic.id]).await;
     }
-    if request.partitions > 0 {
-        placed(&caller.gateway.view, &[topic.id], Instant::now() + MADE_WAIT).await;
-    }
-    Ok(native::Done { revision })
+    Ok(revision)
 }
 
-fn topic(gateway: &Gateway, name: &str) -> Result<Arc<TopicRecord>, ErrorInfo> {
-    gateway.view.read(|state| state.topic_by_name(name).cloned()).ok_or_else(|| unknown_topic(name))
+async fn propose_all(caller: Caller<'_>, commands: Vec<Command>) -> Result<u64, ErrorInfo> {
+    let outcomes = caller.propose_each(commands.into_iter().map(Ok).collect()).await;
+    outcomes.into_iter().try_fold(caller.gateway.view.revision(), |revision, outcome| Ok(revision.max(outcome?.0)))
 }
 
-fn set(settings: Vec<native::KeyValue>) -> Vec<Setting> {
-    settings.into_iter().map(|setting| Setting { name: setting.key, value: Some(setting.value) }).collect()
+fn added(topic: &TopicRecord, total: u32) -> usize {
+    (total as usize).saturating_sub(topic.partitions.len())
 }
 
-/// Refuses what metadata can't judge: whether there is a bucket is known to gateways alone.
-pub fn check_settings(gateway: &Gateway, settings: &[Setting]) -> Result<(), ErrorInfo> {
-    let is_true = |value: &String| value.trim().eq_ignore_ascii_case("true");
-    let wanted = |s: &Setting| s.name == "remote.storage.enable" && s.value.as_ref().is_some_and(is_true);
-    if gateway.bucket.is_some() || !settings.iter().any(wanted) {
-        return Ok(());
-    }
-    let why =
-        "remote.storage.enable=true needs a bucket: name one under objects.url in the gateways' configuration files";
-    Err(ErrorInfo::new(ErrorCode::InvalidConfig, why))
+fn by_name(caller: Caller<'_>, name: &str) -> Result<Arc<TopicRecord>, ErrorInfo> {
+    caller.gateway.view.read(|state| state.topic_by_name(name).cloned()).ok_or_else(|| unknown_topic(name))
 }

@@ -1,6 +1,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Config;
+
 /// How clients prove who they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -55,5 +57,15 @@ impl Rights {
             Self::Auto => Self::All,
             chosen => chosen,
         }
+    }
+}
+
+impl Config {
+    /// Whether any client listener authenticates clients or evaluates ACLs.
+    pub fn has_access_control(&self) -> bool {
+        let checks = |knows_callers, rights| knows_callers || matches!(rights, Rights::Rules | Rights::Observe);
+        checks(self.quic.knows_callers(), self.quic.rights)
+            || checks(self.kafka.listener().knows_callers(), self.kafka.rights)
+            || self.listeners.values().any(|listener| checks(listener.knows_callers(), listener.rights))
     }
 }

@@ -1,4 +1,12 @@
-//! Calls: one request, one answer, several on a stream.
+//! Calls: one request, one answer, several on a stream. The submodules translate the calls that Kafka's protocol also has for
+//! [`crate::admin`].
+
+mod groups;
+mod members;
+mod quotas;
+mod rights;
+mod topics;
+mod transactions;
 
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Frame, opcode};
@@ -6,8 +14,8 @@ use esker_types::{ErrorCode, Frame, opcode};
 use super::connection::Client;
 use super::frames::{FrameReader, FrameWriter, StreamError};
 use crate::admin::{
-    Caller, about, bill, bucket, cluster, force_close, groups, locate, members, metadata, moves, nodes, partitions,
-    quorum, quotas, rights, segments, topics, transactions, usage,
+    Caller, about, bill, bucket, cluster, force_close, locate, metadata, moves, nodes, partitions, quorum, segments,
+    usage,
 };
 
 /// Answers one after the other, until the client is done.
@@ -19,7 +27,7 @@ pub async fn serve(
 ) -> Result<(), StreamError> {
     let mut next = Some(first);
     while let Some(frame) = next {
-        let answer = match answer(client.caller(), &frame).await {
+        let answer = match answer(client.caller(), &client.quota.client, &frame).await {
             Some(answer) => answer,
             None => unknown_opcode(&frame),
         };
@@ -33,11 +41,11 @@ pub async fn serve(
 }
 
 /// None: the opcode is not a call.
-async fn answer(caller: Caller<'_>, frame: &Frame) -> Option<Frame> {
+async fn answer(caller: Caller<'_>, client_id: &str, frame: &Frame) -> Option<Frame> {
     macro_rules! call {
-        ($handler:path) => {
+        ($handler:path $(, $argument:expr)*) => {
             match frame.decode_control() {
-                Ok(request) => $handler(caller, request).await.map(|answer| frame.answer(&answer)),
+                Ok(request) => $handler(caller, request $(, $argument)*).await.map(|answer| frame.answer(&answer)),
                 Err(error) => {
                     Err(ErrorInfo::new(ErrorCode::InvalidRequest, format!("the request does not parse: {error}")))
                 }
@@ -46,9 +54,12 @@ async fn answer(caller: Caller<'_>, frame: &Frame) -> Option<Frame> {
     }
     let answered = match frame.opcode {
         opcode::client::CALL_METADATA => call!(metadata::get),
-        opcode::client::CALL_CREATE_TOPIC => call!(topics::create),
-        opcode::client::CALL_DELETE_TOPIC => call!(topics::delete),
-        opcode::client::CALL_ALTER_TOPIC => call!(topics::alter),
+        opcode::client::CALL_COORDINATORS => call!(metadata::coordinators),
+        opcode::client::CALL_CREATE_TOPIC => call!(topics::create, client_id, false),
+        opcode::client::CALL_VALIDATE_CREATE_TOPIC => call!(topics::create, client_id, true),
+        opcode::client::CALL_DELETE_TOPIC => call!(topics::delete, client_id),
+        opcode::client::CALL_ALTER_TOPIC => call!(topics::alter, client_id, false),
+        opcode::client::CALL_VALIDATE_ALTER_TOPIC => call!(topics::alter, client_id, true),
         opcode::client::CALL_DELETE_RECORDS => call!(partitions::delete_records),
         opcode::client::CALL_INIT_PRODUCER => call!(partitions::init_producer),
         opcode::client::CALL_LIST_OFFSETS => call!(partitions::list_offsets),
@@ -75,6 +86,7 @@ async fn answer(caller: Caller<'_>, frame: &Frame) -> Option<Frame> {
         opcode::client::CALL_LOCATE => call!(locate::locate),
         opcode::client::CALL_LIST_GROUPS => call!(groups::list),
         opcode::client::CALL_DESCRIBE_GROUP => call!(groups::describe),
+        opcode::client::CALL_DELETE_GROUP => call!(groups::delete),
         opcode::client::CALL_RESET_OFFSETS => call!(groups::reset_offsets),
         opcode::client::CALL_GROUP_BEAT => call!(members::beat),
         opcode::client::CALL_COMMIT_OFFSETS => call!(members::commit),
@@ -91,6 +103,11 @@ async fn answer(caller: Caller<'_>, frame: &Frame) -> Option<Frame> {
         _ => return None,
     };
     Some(answered.unwrap_or_else(|error| frame.error_answer(&error)))
+}
+
+/// The outcome of a batch with one item.
+fn only<T>(mut outcomes: Vec<Result<T, ErrorInfo>>) -> Result<T, ErrorInfo> {
+    outcomes.pop().unwrap_or_else(|| Err(ErrorInfo::new(ErrorCode::Internal, "the operation returned no outcome")))
 }
 
 pub fn unknown_opcode(frame: &Frame) -> Frame {

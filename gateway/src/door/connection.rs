@@ -64,7 +64,6 @@ impl Client {
             groups: &self.groups,
             transactions: &self.transactions,
             principal: &self.principal,
-            quota: &self.quota,
             connection: self.number,
         }
     }

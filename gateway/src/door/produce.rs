@@ -19,7 +19,7 @@ use super::answers::{self, Pending};
 use super::connection::Client;
 use super::frames::{FrameReader, FrameWriter, Received, StreamError};
 use super::read::RECOVERY_WAIT;
-use crate::admin::transactions;
+use crate::admin::producers;
 use crate::append::{self, Terms};
 use crate::gateway::Standing;
 use crate::partition::{Handle, News};
@@ -74,7 +74,7 @@ async fn open_partition(client: &Client, open: &Frame) -> Result<(Arc<Handle>, T
     if id.is_empty() {
         return Ok((handle, Terms::default(), standing));
     }
-    transactions::may_use(client.caller(), &id)?;
+    producers::check_transactional(client.caller(), &id)?;
     Ok((handle, Terms { oldest: false, transaction: Some((id.into(), true)) }, standing))
 }
 

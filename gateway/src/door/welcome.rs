@@ -136,6 +136,9 @@ async fn identify(
     from: SocketAddr,
     (reader, writer): (&mut FrameReader, &mut FrameWriter),
 ) -> Result<(Principal, Option<Instant>), Refusal> {
+    if let Some(Shown::Admin(name) | Shown::User(name)) = &shown {
+        gateway.audit.logged_in_by_certificate("quic", from.ip(), name);
+    }
     let config = &gateway.config.quic;
     let rights = config.rights.of(config.knows_callers());
     match shown {

@@ -1,7 +1,6 @@
 //! What doors and services of one gateway share.
 
 mod allowance;
-mod changes;
 mod find;
 mod forwarding;
 mod propose;

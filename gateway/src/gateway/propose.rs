@@ -6,7 +6,7 @@ use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 use tokio::time::Instant;
 
-use super::{Gateway, changes};
+use super::Gateway;
 
 /// How long metadata is tried to be reached.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -14,7 +14,7 @@ const RETRY: Duration = Duration::from_millis(50);
 
 impl Gateway {
     /// Proposes commands that may safely be applied twice, until metadata says what became of them. At return our own copy
-    /// shows them, or a second has passed.
+    /// shows them, or a second has passed. Nothing is audited here: a client's request goes through `admin`.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<(u64, Vec<CommandResult>), ErrorInfo> {
         let until = Instant::now() + PATIENCE;
         loop {
@@ -22,7 +22,6 @@ impl Gateway {
                 Ok(proposed) => {
                     // Late is fine: whoever asks for the revision waits for it.
                     let _ = tokio::time::timeout(Duration::from_secs(1), self.view.reached(proposed.revision)).await;
-                    self.note(&commands, &proposed.results);
                     return Ok((proposed.revision, proposed.results));
                 }
                 Err(ProposeError::NotApplied(reason)) => ErrorInfo::new(ErrorCode::MetadataUnavailable, reason),
@@ -32,15 +31,6 @@ impl Gateway {
                 return Err(error);
             }
             tokio::time::sleep(RETRY).await;
-        }
-    }
-
-    /// Changes of rights are remembered, with who made them.
-    fn note(&self, commands: &[Command], results: &[CommandResult]) {
-        for (command, _) in commands.iter().zip(results).filter(|(_, result)| result.is_ok()) {
-            let Some((by, what)) = changes::told(command) else { continue };
-            let (who, from) = by.map_or(("", ""), |by| (by.name.as_str(), by.host.as_str()));
-            self.audit.changed(who, from, what);
         }
     }
 

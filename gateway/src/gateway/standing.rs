@@ -33,7 +33,7 @@ impl Standing {
     }
 
     pub fn judge(&self) -> Result<(), ErrorInfo> {
-        match self.gateway.allows(&self.principal, self.operation, Resource::Topic(&self.topic)) {
+        match self.gateway.admits(&self.principal, self.operation, Resource::Topic(&self.topic)) {
             true => Ok(()),
             false => Err(ErrorInfo::new(ErrorCode::NotAuthorized, format!("not allowed on topic {:?}", self.topic))),
         }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use esker_gateway_core::groups::{Times, Topics};
+use esker_gateway_core::groups::{Subscriber, Times, Topics};
 use esker_metadata_client::View;
-use esker_metadata_core::{Answer, PartitionQuery, Query};
+use esker_metadata_core::rights::{Caller, Operation, ResourceKind};
+use esker_metadata_core::{Answer, PartitionQuery, Query, State};
 use esker_types::{PartitionId, TopicId};
 use esker_wire::native::GROUP_TOPIC;
 
@@ -77,6 +78,17 @@ impl Topics for ViewTopics {
             shown.map(|topic| (topic.name.clone(), topic.id, topic.partitions.len())).collect()
         });
         all.iter().for_each(|(name, id, count)| f(name, *id, u32::try_from(*count).unwrap_or(u32::MAX)));
+    }
+
+    fn may_describe(&self, subscriber: &Subscriber, topic: &str) -> bool {
+        let Subscriber::Principal { name, host } = subscriber else { return true };
+        self.0.read(|state| {
+            state.allows(Caller::new(&[name.as_str()], *host), Operation::Describe, ResourceKind::Topic, topic)
+        })
+    }
+
+    fn acls_hash(&self) -> u64 {
+        self.0.read(State::rights_hash)
     }
 
     fn revision(&self) -> u64 {

@@ -3,21 +3,17 @@
 use std::collections::BTreeSet;
 
 use esker_kafka::{alter_configs, bounded, code, incremental_alter_configs};
-use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{AlterGroup, AlterTopic, Command, Setting};
+use esker_metadata_core::Setting;
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
 use super::configs::{
-    BROKER, GROUP, SOURCE_BROKER, SOURCE_CLUSTER, SOURCE_GROUP, SOURCE_TOPIC, TOPIC, code_of, group_settings,
+    BROKER, GROUP, SOURCE_BROKER, SOURCE_CLUSTER, SOURCE_GROUP, SOURCE_TOPIC, TOPIC, code_of, group_settings, target,
     topic_settings,
 };
 use super::session::{Session, message};
-use super::topics::propose_each;
 use super::{broker_configs, documentation};
-use crate::admin::topics::check_settings;
-use crate::auth::Resource;
-use crate::gateway::unknown_topic;
+use crate::admin::configs::{self, ConfigChange};
 
 /// What IncrementalAlterConfigs does with a value; the last two are for lists.
 const SET: i8 = 0;
@@ -140,21 +136,18 @@ fn merged(list: &str, values: &str, add: bool) -> String {
 }
 
 async fn apply(session: &Session, changes: Vec<Change>, validate_only: bool) -> Vec<Changed> {
-    let (mut answers, mut commands) = (Vec::new(), Vec::new());
-    for change in changes {
-        let command = change.settings.and_then(|settings| match change.resource_type {
-            TOPIC => alteration(session, &change.resource_name, settings, validate_only).map(Command::AlterTopic),
-            GROUP => group_alteration(session, &change.resource_name, settings, validate_only).map(Command::AlterGroup),
-            BROKER => broker_configs::alteration(session, &change.resource_name, settings, validate_only)
-                .map(Command::AlterBroker),
-            other => Err(ErrorInfo::new(ErrorCode::InvalidRequest, format!("no settings of resource type {other}"))),
-        });
-        answers.push((change.resource_type, change.resource_name, command.as_ref().err().cloned()));
-        commands.extend(command.ok());
+    let (mut resources, mut items) = (Vec::new(), Vec::new());
+    for Change { resource_type, resource_name, settings } in changes {
+        let settings = match resource_type {
+            BROKER => settings.and_then(broker_configs::reject_static),
+            _ => settings,
+        };
+        items.push(target(session, resource_type, &resource_name).map(|target| ConfigChange { target, settings }));
+        resources.push((resource_type, resource_name));
     }
-    let mut outcomes = propose_each(session, commands).await.into_iter();
-    let changed = answers.into_iter().map(|(resource_type, resource_name, refusal)| {
-        let error = refusal.or_else(|| outcomes.next().and_then(Result::err));
+    let outcomes = configs::alter(session.caller(), items, validate_only).await;
+    let changed = resources.into_iter().zip(outcomes).map(|((resource_type, resource_name), outcome)| {
+        let error = outcome.err();
         Changed {
             error_code: error.as_ref().map_or(code::NONE, |error| code_of(resource_type, error)),
             error_message: error.as_ref().and_then(message),
@@ -163,32 +156,6 @@ async fn apply(session: &Session, changes: Vec<Change>, validate_only: bool) -> 
         }
     });
     changed.collect()
-}
-
-fn alteration(
-    session: &Session,
-    name: &str,
-    settings: Vec<Setting>,
-    validate_only: bool,
-) -> Result<AlterTopic, ErrorInfo> {
-    if !session.allows(Operation::AlterConfigs, Resource::Topic(name)) {
-        return Err(ErrorInfo::new(ErrorCode::NotAuthorized, "not allowed to alter the topic"));
-    }
-    check_settings(session.gateway(), &settings)?;
-    let topic = session.gateway().view.read(|state| state.topic_by_name(name).map(|topic| topic.id));
-    Ok(AlterTopic { topic: topic.ok_or_else(|| unknown_topic(name))?, settings, validate_only })
-}
-
-fn group_alteration(
-    session: &Session,
-    name: &str,
-    settings: Vec<Setting>,
-    validate_only: bool,
-) -> Result<AlterGroup, ErrorInfo> {
-    match session.allows(Operation::AlterConfigs, Resource::Group(name)) {
-        true => Ok(AlterGroup { name: name.to_owned(), settings, validate_only }),
-        false => Err(ErrorInfo::new(ErrorCode::NotAuthorized, "not allowed to alter the group")),
-    }
 }
 
 #[cfg(test)]

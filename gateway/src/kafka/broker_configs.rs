@@ -1,15 +1,13 @@
 //! Settings of brokers (KIP-226). An empty name stands for the whole cluster.
 
 use esker_metadata_core::broker_settings::describe;
-use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{AlterBroker, CLUSTER_WIDE, Setting, State};
+use esker_metadata_core::{CLUSTER_WIDE, Setting, State};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, GatewayId};
 
 use super::brokers::broker_id;
 use super::configs::{SOURCE_STATIC, Shown};
 use super::session::Session;
-use crate::auth::Resource;
 
 /// What stands in configuration files or was said at the cluster's birth, and where.
 pub(super) const STATIC: [(&str, &str); 9] = [
@@ -29,9 +27,6 @@ pub(super) const STATIC: [(&str, &str); 9] = [
 
 /// What Kafka's tools ask brokers for, in the order of names.
 pub fn shown(session: &Session, name: &str) -> Result<Vec<Shown>, ErrorInfo> {
-    if !session.allows(Operation::DescribeConfigs, Resource::Cluster) {
-        return Err(ErrorInfo::new(ErrorCode::NotAuthorized, "not allowed to see the cluster"));
-    }
     session.gateway().view.read(|state| {
         let gateway = broker(state, name)?;
         let Some(cluster) = state.cluster() else { return Ok(Vec::new()) };
@@ -60,20 +55,11 @@ pub fn shown(session: &Session, name: &str) -> Result<Vec<Shown>, ErrorInfo> {
     })
 }
 
-/// What is to be proposed.
-pub fn alteration(
-    session: &Session,
-    name: &str,
-    settings: Vec<Setting>,
-    validate_only: bool,
-) -> Result<AlterBroker, ErrorInfo> {
-    if !session.allows(Operation::AlterConfigs, Resource::Cluster) {
-        return Err(ErrorInfo::new(ErrorCode::NotAuthorized, "not allowed to alter the cluster"));
-    }
-    let gateway = session.gateway().view.read(|state| broker(state, name))?;
+/// Fails if a change names a config that cannot be changed at run time.
+pub fn reject_static(settings: Vec<Setting>) -> Result<Vec<Setting>, ErrorInfo> {
     let fixed = settings.iter().find_map(|setting| STATIC.iter().find(|(name, _)| *name == setting.name));
     match fixed {
-        None => Ok(AlterBroker { gateway, settings, validate_only }),
+        None => Ok(settings),
         Some((name, place)) => {
             let why = format!("{name} can't be changed while the cluster runs: {place}");
             Err(ErrorInfo::new(ErrorCode::InvalidConfig, why))
@@ -81,7 +67,7 @@ pub fn alteration(
     }
 }
 
-fn broker(state: &State, name: &str) -> Result<GatewayId, ErrorInfo> {
+pub fn broker(state: &State, name: &str) -> Result<GatewayId, ErrorInfo> {
     if name.is_empty() {
         return Ok(CLUSTER_WIDE);
     }

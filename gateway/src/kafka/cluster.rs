@@ -15,7 +15,7 @@ use super::connection::deadline;
 use super::errors;
 use super::partitions;
 use super::session::{Session, message};
-use crate::admin::moves::{relocate, session_of};
+use crate::admin::moves;
 use crate::auth::Resource;
 
 /// Longest time that the moves of one request are waited for.
@@ -62,13 +62,13 @@ pub fn describe(session: &Session, request: describe_cluster::Request) -> descri
 
 /// Every partition with an owner has the one that it should have: nothing is elected here.
 pub fn elect(session: &Session, request: elect_leaders::Request) -> elect_leaders::Response {
-    if !session.allows(Operation::Alter, Resource::Cluster) {
-        let error_code = code::CLUSTER_AUTHORIZATION_FAILED;
-        return elect_leaders::Response { error_code, ..Default::default() };
-    }
+    let allowed = session.allows(Operation::Alter, Resource::Cluster);
+    let error_code = if allowed { code::NONE } else { code::CLUSTER_AUTHORIZATION_FAILED };
     let topics = request.topic_partitions.unwrap_or_default().into_iter().map(|topic| {
         let results = topic.partitions.iter().map(|index| {
             let (error_code, error_message) = match partitions::record(session, &topic.topic, *index) {
+                // Version 0 has no top-level error.
+                _ if !allowed => (error_code, None),
                 Ok(_) => (code::ELECTION_NOT_NEEDED, Some("leaders are chosen by the cluster itself".to_owned())),
                 Err(error) => (errors::general(&error), message(&error)),
             };
@@ -76,7 +76,7 @@ pub fn elect(session: &Session, request: elect_leaders::Request) -> elect_leader
         });
         elect_leaders::Topic { partition_result: results.collect(), topic: topic.topic.clone() }
     });
-    elect_leaders::Response { replica_election_results: topics.collect(), ..Default::default() }
+    elect_leaders::Response { error_code, replica_election_results: topics.collect(), ..Default::default() }
 }
 
 /// The first replica asked for becomes the owner; where copies lie is the bookies' business. Moves are done at return.
@@ -120,8 +120,7 @@ async fn move_to(session: &Session, topic: &str, index: i32, replicas: Option<&[
     };
     let target = gateway.view.read(|state| state.gateways().find(|gateway| broker_id(gateway.id) == *first).cloned());
     let target = target.ok_or_else(|| refuse(code::INVALID_REPLICA_ASSIGNMENT, "the broker is gone"))?;
-    let to = session_of(gateway, &target).map_err(general)?;
-    relocate(gateway, record.id, to).await.map(drop).map_err(general)
+    moves::move_to(session.caller(), record.id, &target).await.map(drop).map_err(general)
 }
 
 /// A move lasts some tens of milliseconds: there is never one to show.

@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 use esker_kafka::{bounded, code, describe_configs, list_config_resources};
 use esker_metadata_core::GroupSettings;
 use esker_metadata_core::group_settings::{HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
-use esker_metadata_core::rights::Operation;
 use esker_metadata_core::settings::{SettingValue, Source};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Interval};
 
 use super::session::{Call, Session, message};
 use super::{broker_configs, documentation, errors};
-use crate::auth::Resource;
+use crate::admin::configs::{self, Target};
 use crate::gateway::unknown_topic;
 
 pub(super) const TOPIC: i8 = 2;
@@ -67,14 +66,16 @@ pub fn describe(session: &Session, request: describe_configs::Request) -> descri
     // Each once, however often it was named.
     let resources = request.resources.into_iter().filter(|r| seen.insert((r.resource_type, r.resource_name.clone())));
     let results = resources.map(|resource| {
-        let shown = match resource.resource_type {
-            TOPIC => topic_settings(session, &resource.resource_name),
-            // Kafka has no other word for a broker that is not there, where only a look at it is asked for.
-            BROKER => broker_configs::shown(session, &resource.resource_name)
-                .map_err(|error| ErrorInfo::new(refused_look(&error), error.message)),
-            GROUP => group_settings(session, &resource.resource_name),
-            other => Err(ErrorInfo::new(ErrorCode::InvalidRequest, format!("no settings of resource type {other}"))),
-        };
+        let shown = target(session, resource.resource_type, &resource.resource_name).and_then(|target| {
+            configs::authorize_describe(session.caller(), &target)?;
+            match target {
+                Target::Topic(name) => topic_settings(session, &name),
+                Target::Group(name) => group_settings(session, &name),
+                Target::Gateway(_) => broker_configs::shown(session, &resource.resource_name),
+            }
+        });
+        // Kafka has no other word for a broker that is not there, where only a look at it is asked for.
+        let shown = shown.map_err(|error| ErrorInfo::new(refused_look(&error), error.message));
         // No names are all names, also in an empty list.
         let keys = resource.configuration_keys.as_deref().unwrap_or_default();
         let wanted = |name: &str| keys.is_empty() || keys.iter().any(|key| key == name);
@@ -95,6 +96,15 @@ pub fn describe(session: &Session, request: describe_configs::Request) -> descri
         }
     });
     describe_configs::Response { throttle_time_ms: 0, results: results.collect() }
+}
+
+pub(super) fn target(session: &Session, resource_type: i8, name: &str) -> Result<Target, ErrorInfo> {
+    match resource_type {
+        TOPIC => Ok(Target::Topic(name.to_owned())),
+        GROUP => Ok(Target::Group(name.to_owned())),
+        BROKER => session.gateway().view.read(|state| broker_configs::broker(state, name)).map(Target::Gateway),
+        other => Err(ErrorInfo::new(ErrorCode::InvalidRequest, format!("no settings of resource type {other}"))),
+    }
 }
 
 fn refused_look(error: &ErrorInfo) -> ErrorCode {
@@ -127,10 +137,8 @@ fn config(setting: Shown, include_synonyms: bool, include_documentation: bool) -
     }
 }
 
+/// Checks no permission, like [`group_settings`] and [`broker_configs::shown`].
 pub(super) fn topic_settings(session: &Session, name: &str) -> Result<Vec<Shown>, ErrorInfo> {
-    if !session.allows(Operation::DescribeConfigs, Resource::Topic(name)) {
-        return Err(ErrorInfo::new(ErrorCode::NotAuthorized, "not allowed to see the topic"));
-    }
     session.gateway().view.read(|state| {
         let topic = state.topic_by_name(name).ok_or_else(|| unknown_topic(name))?;
         let quorum = state.cluster().map_or(topic.settings.quorum, |cluster| cluster.quorum);
@@ -141,9 +149,6 @@ pub(super) fn topic_settings(session: &Session, name: &str) -> Result<Vec<Shown>
 
 /// A group that has none of its own, or that is not there, shows what it would have.
 pub(super) fn group_settings(session: &Session, name: &str) -> Result<Vec<Shown>, ErrorInfo> {
-    if !session.allows(Operation::DescribeConfigs, Resource::Group(name)) {
-        return Err(ErrorInfo::new(ErrorCode::NotAuthorized, "not allowed to see the group"));
-    }
     let own = session.gateway().view.read(|state| state.group(name).map(|group| group.settings.clone()));
     let own = own.unwrap_or(GroupSettings::NONE);
     let config = &session.gateway().config.groups;
@@ -166,16 +171,15 @@ pub fn list(
     call: &Call,
     request: list_config_resources::Request,
 ) -> list_config_resources::Response {
+    if let Err(error) = configs::authorize_list(session.caller()) {
+        return list_config_resources::Response { error_code: errors::cluster(&error), ..Default::default() };
+    }
     let wanted =
         |kind: i8| call.version > 0 && (request.resource_types.is_empty() || request.resource_types.contains(&kind));
     let config_resources = session.gateway().view.read(|state| {
-        let topics =
-            state.topics().filter(|topic| session.may(Operation::DescribeConfigs, Resource::Topic(&topic.name)));
-        let topics = topics.map(|topic| (topic.name.clone(), TOPIC));
+        let topics = state.topics().map(|topic| (topic.name.clone(), TOPIC));
         let brokers = super::brokers::brokers(session, state).into_iter().map(|broker| (broker.id.to_string(), BROKER));
-        let groups =
-            state.groups().filter(|group| session.may(Operation::DescribeConfigs, Resource::Group(&group.name)));
-        let groups = groups.map(|group| (group.name.clone(), GROUP));
+        let groups = state.groups().map(|group| (group.name.clone(), GROUP));
         let all = topics.chain(brokers).chain(groups).filter(|(_, kind)| wanted(*kind));
         all.map(|(resource_name, resource_type)| list_config_resources::Resource { resource_name, resource_type })
             .collect()

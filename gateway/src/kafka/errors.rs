@@ -1,8 +1,11 @@
 //! From our errors to Kafka's (R17). Each path has codes that its clients do not know what to do with.
 
 use esker_kafka::code;
+use esker_metadata_core::rights::ResourceKind;
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
+
+use crate::admin::{Denied, Refusal};
 
 /// For answers about topics, settings and the cluster.
 pub fn general(error: &ErrorInfo) -> i16 {
@@ -14,6 +17,24 @@ pub fn cluster(error: &ErrorInfo) -> i16 {
     match error.error_code() {
         Some(ErrorCode::NotAuthorized) => code::CLUSTER_AUTHORIZATION_FAILED,
         _ => general(error),
+    }
+}
+
+pub fn denied(denied: Denied) -> i16 {
+    match denied.kind {
+        ResourceKind::Topic => code::TOPIC_AUTHORIZATION_FAILED,
+        ResourceKind::Group => code::GROUP_AUTHORIZATION_FAILED,
+        ResourceKind::TransactionalId => code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        ResourceKind::Cluster => code::CLUSTER_AUTHORIZATION_FAILED,
+    }
+}
+
+/// For requests to a coordinator.
+pub fn refusal(refusal: Refusal) -> i16 {
+    match refusal {
+        Refusal::Denied(reason) => denied(reason),
+        Refusal::Coordinator(code) => code.kafka(),
+        Refusal::Invalid(error) => general(&error),
     }
 }
 

@@ -48,6 +48,9 @@ where
 {
     let rights = door.listener.config.asks();
     if door.listener.config.login.is_empty() {
+        if let Some(name) = &certified {
+            door.gateway.audit.logged_in_by_certificate(&door.listener.name, from.ip(), name);
+        }
         let known = certified.map(|name| Principal::user(&name, None, from, rights));
         return Some((known.unwrap_or_else(|| Principal::anonymous(from, rights)), None));
     }

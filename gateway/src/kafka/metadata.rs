@@ -1,18 +1,20 @@
 //! Metadata and DescribeTopicPartitions, from our copy of the cluster's metadata.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use esker_kafka::{Uuid, code, describe_topic_partitions, metadata};
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{COMMANDS_MAX, Command, CreateTopic, State, TopicRecord, is_reserved};
-use esker_types::TopicId;
+use esker_metadata_core::{State, TopicRecord, is_reserved};
+use esker_types::{ErrorCode, TopicId};
 use tokio::time::Instant;
 
 use super::brokers::{self, Broker, Placement, brokers, placement};
 use super::session::{Call, Session};
 use crate::admin::placement::{LOOK_WAIT, placed};
+use crate::admin::topics::{self, NewTopic, Options};
+use crate::admin::{Mutations, OverQuota};
 use crate::auth::Resource;
-use crate::ids::random;
 
 /// Topics that one request may bring into being.
 const AUTO_CREATED_MAX: usize = 100;
@@ -31,9 +33,10 @@ pub async fn answer(session: &Session, call: &Call, request: metadata::Request) 
     let (by_name, by_id): (Vec<_>, Vec<_>) = asked.into_iter().partition(|topic| topic.topic_id.is_nil());
     let names: BTreeSet<String> = by_name.into_iter().filter_map(|t| t.name.filter(|name| !name.is_empty())).collect();
     let ids: BTreeSet<Uuid> = by_id.into_iter().map(|topic| topic.topic_id).collect();
-    if request.allow_auto_topic_creation && !names.is_empty() {
-        auto_create(session, &names).await;
-    }
+    let may_not_create = match request.allow_auto_topic_creation && !names.is_empty() {
+        true => auto_create(session, call, &names).await,
+        false => BTreeSet::new(),
+    };
     let found = |state: &State| {
         let by_name = names.iter().filter_map(|name| state.topic_by_name(name).map(|topic| topic.id));
         by_name.chain(ids.iter().map(|id| TopicId(id.0))).collect::<Vec<_>>()
@@ -57,7 +60,9 @@ pub async fn answer(session: &Session, call: &Call, request: metadata::Request) 
             false => {
                 let by_name = names.iter().map(|name| match state.topic_by_name(name) {
                     Some(topic) => show(topic).unwrap_or_else(|| refused(name, code::TOPIC_AUTHORIZATION_FAILED)),
-                    None if !session.allows(Operation::Describe, Resource::Topic(name)) => {
+                    None if may_not_create.contains(name)
+                        || !session.allows(Operation::Describe, Resource::Topic(name)) =>
+                    {
                         refused(name, code::TOPIC_AUTHORIZATION_FAILED)
                     }
                     None if !is_legal(name) => refused(name, code::INVALID_TOPIC),
@@ -71,7 +76,11 @@ pub async fn answer(session: &Session, call: &Call, request: metadata::Request) 
                         topic_id: *id,
                         ..Default::default()
                     };
-                    state.topic(TopicId(id.0)).and_then(|topic| show(topic)).unwrap_or(unknown)
+                    match state.topic(TopicId(id.0)) {
+                        Some(topic) => show(topic)
+                            .unwrap_or(metadata::Topic { error_code: code::TOPIC_AUTHORIZATION_FAILED, ..unknown }),
+                        None => unknown,
+                    }
                 });
                 by_name.chain(by_id).collect()
             }
@@ -142,34 +151,27 @@ fn describe(
 }
 
 /// If the cluster says so (`auto.create.topics.enable`). What fails shows as an unknown topic, and the client asks again.
-async fn auto_create(session: &Session, names: &BTreeSet<String>) {
+/// Returns the topics that the client may describe but not create.
+async fn auto_create(session: &Session, call: &Call, names: &BTreeSet<String>) -> BTreeSet<String> {
     let gateway = session.gateway();
-    let missing: Vec<String> = gateway.view.read(|state| {
+    let mut missing: Vec<String> = gateway.view.read(|state| {
         let on = state.cluster().is_some_and(|cluster| cluster.auto_create_topics);
         let new = names.iter().filter(|name| on && state.topic_by_name(name).is_none() && is_legal(name));
-        new.filter(|name| !is_reserved(name)).take(AUTO_CREATED_MAX.min(COMMANDS_MAX)).cloned().collect()
+        new.filter(|name| !is_reserved(name)).take(AUTO_CREATED_MAX).cloned().collect()
     });
-    let may_create_any = session.may(Operation::Create, Resource::Cluster);
-    let may_create = |name: &str| may_create_any || session.allows(Operation::Create, Resource::Topic(name));
-    let allowed = missing.into_iter().filter(|name| may_create(name));
-    let commands = allowed.filter_map(|name| {
-        Some(Command::CreateTopic(CreateTopic {
-            id: TopicId::from_random(random().ok()?),
-            name,
-            partitions: 0,
-            replication: None,
-            settings: Vec::new(),
-            internal: false,
-            validate_only: false,
-        }))
-    });
-    let commands: Vec<Command> = commands.collect();
-    if commands.is_empty() {
-        return;
+    missing.retain(|name| session.may(Operation::Describe, Resource::Topic(name)));
+    let new = missing.iter().map(|name| Ok(NewTopic { name: name.clone(), ..NewTopic::default() })).collect();
+    let mutations = Mutations::new(&call.client_id, OverQuota::Reject);
+    let mut options = Options { validate_only: false, leader_wait: Duration::ZERO, mutations };
+    let outcomes = topics::create(session.caller(), new, &mut options).await;
+    let mut denied = BTreeSet::new();
+    for (name, error) in missing.into_iter().zip(outcomes).filter_map(|(name, outcome)| Some((name, outcome.err()?))) {
+        tracing::debug!(topic = name, reason = error.message, "the topic was not created on first use");
+        if error.error_code() == Some(ErrorCode::NotAuthorized) {
+            denied.insert(name);
+        }
     }
-    if let Err(error) = gateway.propose(commands).await {
-        tracing::debug!(reason = error.message, "topics were not created on first use");
-    }
+    denied
 }
 
 /// A page of partitions, topics in the order of names.

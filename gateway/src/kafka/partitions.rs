@@ -104,5 +104,5 @@ async fn delete_before(
     session.demand(Operation::Delete, Resource::Records(topic))?;
     let record = record(session, topic, index)?;
     let handle = owned(session, &record, until).await?;
-    admin::partitions::delete_before(session.gateway(), &handle, offset).await
+    admin::partitions::delete_before(session.caller(), &handle, offset).await
 }

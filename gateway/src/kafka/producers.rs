@@ -3,9 +3,8 @@ use esker_kafka::{code, init_producer_id};
 use super::errors;
 use super::session::{Call, Session};
 use super::transactions;
-use crate::auth::Resource;
+use crate::admin::producers;
 use crate::transactions::Transactions;
-use esker_metadata_core::rights::{Operation, ResourceKind};
 
 /// An id for an idempotent producer, or a higher epoch for one that has an id. Partitions learn of a higher epoch from
 /// the batches that carry it, so that raising it needs no one else.
@@ -21,9 +20,8 @@ pub async fn init(
             false => refuse(code::INVALID_REQUEST),
         };
     }
-    let writes = session.gateway().allows_some(&session.principal, Operation::Write, ResourceKind::Topic);
-    if !writes && !session.allows(Operation::IdempotentWrite, Resource::Cluster) {
-        return refuse(code::CLUSTER_AUTHORIZATION_FAILED);
+    if let Err(denied) = producers::authorize_idempotent(session.caller()) {
+        return refuse(errors::denied(denied));
     }
     let (producer_id, epoch) = (request.producer_id, request.producer_epoch);
     if producer_id < -1 || epoch < -1 || (producer_id == -1) != (epoch == -1) {

@@ -1,15 +1,13 @@
 //! Quotas, as Kafka's tools see them.
 
 use esker_kafka::{alter_client_quotas as alter_api, code, describe_client_quotas as describe_api};
-use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{AlterQuota, Command, QuotaFor, QuotaRecord, QuotaValue, Rate};
+use esker_metadata_core::{QuotaFor, QuotaRecord};
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
 use super::errors;
 use super::session::{Session, message};
-use crate::auth::Resource;
-use crate::quotas::KINDS;
+use crate::admin::quotas::{self, QuotaChange};
 
 const USER: &str = "user";
 const CLIENT: &str = "client-id";
@@ -35,9 +33,10 @@ pub fn describe(session: &Session, request: describe_api::Request) -> describe_a
         entries: None,
         ..Default::default()
     };
-    if !session.allows(Operation::DescribeConfigs, Resource::Cluster) {
-        return failed(code::CLUSTER_AUTHORIZATION_FAILED, "not allowed to see the cluster's settings");
-    }
+    let all = match quotas::list(session.caller()) {
+        Ok(all) => all,
+        Err(error) => return failed(errors::cluster(&error), &error.message),
+    };
     let known = |component: &describe_api::Component| {
         [USER, CLIENT, ADDRESS].contains(&component.entity_type.as_str())
             && matches!((component.match_type, &component._match), (EXACT, Some(_)) | (DEFAULT | ANY, None))
@@ -48,11 +47,9 @@ pub fn describe(session: &Session, request: describe_api::Request) -> describe_a
             "quotas are looked for by user, client-id and ip: by name, default or any",
         );
     }
-    let entries = session.gateway().view.read(|state| {
-        // Kafka's tools have no word for tenants.
-        let wanted = state.quotas().filter(|quota| quota.whom.tenant.is_none() && means(&request, &quota.whom));
-        wanted.map(|quota| entry(quota)).collect()
-    });
+    // Kafka's protocol has no entity type for tenants.
+    let wanted = all.iter().filter(|quota| quota.whom.tenant.is_none() && means(&request, &quota.whom));
+    let entries = wanted.map(|quota| entry(quota)).collect();
     describe_api::Response { error_message: None, entries: Some(entries), ..Default::default() }
 }
 
@@ -77,28 +74,22 @@ fn entry(quota: &QuotaRecord) -> describe_api::Entry {
         let entity_name = Some(name.clone()?).filter(|name| !name.is_empty());
         Some(describe_api::Entity { entity_type: kind.to_owned(), entity_name })
     });
-    let values = KINDS.iter().filter_map(|(key, kind)| {
-        Some(describe_api::Value { key: (*key).to_owned(), value: quota.rate(*kind)?.get() })
-    });
+    let values = quotas::rates(quota).map(|(key, value)| describe_api::Value { key, value });
     describe_api::Entry { entity: entity.collect(), values: values.collect() }
 }
 
 pub async fn alter(session: &Session, request: alter_api::Request) -> alter_api::Response {
-    let mut entries = Vec::with_capacity(request.entries.len());
-    for asked in request.entries {
-        let altered = alter_one(session, &asked, request.validate_only).await;
-        let error = altered.as_ref().err();
-        entries.push(alter_api::Entry {
-            error_code: error.map_or(code::NONE, errors::cluster),
-            error_message: error.and_then(message),
-            entity: asked.entity,
-        });
-    }
-    alter_api::Response { throttle_time_ms: 0, entries }
+    let changes = request.entries.iter().map(change).collect();
+    let outcomes = quotas::alter(session.caller(), changes, request.validate_only).await;
+    let entries = request.entries.into_iter().zip(outcomes).map(|(asked, outcome)| alter_api::Entry {
+        error_code: outcome.as_ref().err().map_or(code::NONE, errors::cluster),
+        error_message: outcome.as_ref().err().and_then(message),
+        entity: asked.entity,
+    });
+    alter_api::Response { throttle_time_ms: 0, entries: entries.collect() }
 }
 
-async fn alter_one(session: &Session, asked: &alter_api::RequestEntry, validate_only: bool) -> Result<(), ErrorInfo> {
-    session.demand(Operation::AlterConfigs, Resource::Cluster)?;
+fn change(asked: &alter_api::RequestEntry) -> Result<QuotaChange, ErrorInfo> {
     let mut whom = QuotaFor::NOBODY;
     for entity in &asked.entity {
         let part = match entity.entity_type.as_str() {
@@ -112,16 +103,6 @@ async fn alter_one(session: &Session, asked: &alter_api::RequestEntry, validate_
         }
         *part = Some(entity.entity_name.clone().unwrap_or_default());
     }
-    let value = |op: &alter_api::Op| {
-        let kind = KINDS.iter().find(|(key, _)| *key == op.key).map(|(_, kind)| *kind);
-        let kind = kind.ok_or_else(|| invalid(format!("there is no quota {:?} here", op.key)))?;
-        let rate = match op.remove {
-            true => None,
-            false => Some(Rate::new(op.value).ok_or_else(|| invalid(format!("{} must be above 0", op.key)))?),
-        };
-        Ok(QuotaValue { kind, rate })
-    };
-    let values = asked.ops.iter().map(value).collect::<Result<Vec<_>, ErrorInfo>>()?;
-    let command = AlterQuota { by: session.principal.asker(), whom, values, validate_only };
-    session.gateway().propose_one(Command::AlterQuota(command)).await.map(drop)
+    let rates = asked.ops.iter().map(|op| (op.key.clone(), (!op.remove).then_some(op.value)));
+    Ok(QuotaChange { entity: whom, rates: rates.collect() })
 }

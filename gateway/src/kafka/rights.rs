@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 
 use esker_kafka::{bounded, code, create_acls, delete_acls, describe_acls};
-use esker_metadata_core::rights::{Acl, AclFilter, Operation, Pattern, PatternFilter, ResourceKind};
+use esker_metadata_core::rights::{Acl, AclFilter, Pattern, PatternFilter, ResourceKind};
 use esker_metadata_core::wire::Wire;
-use esker_metadata_core::{Command, CreateAcl, DeleteAcls, Reply};
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
 use super::errors;
 use super::session::{Session, message};
-use super::topics::propose_each;
-use crate::auth::Resource;
+use crate::admin::acls;
 
 /// Of every code that a filter may leave open.
 const ANY: i8 = 1;
@@ -48,35 +46,25 @@ fn chosen<T: Wire<Proto = u32>>(code: i8) -> Result<Option<T>, ()> {
 }
 
 pub fn describe(session: &Session, request: describe_acls::Request) -> describe_acls::Response {
-    let failed = |error_code, reason: &str| describe_acls::Response {
-        error_code,
-        error_message: Some(reason.to_owned()),
-        ..Default::default()
-    };
-    let home = session.home();
-    if home.is_none() && !session.allows(Operation::Describe, Resource::Cluster) {
-        return failed(code::CLUSTER_AUTHORIZATION_FAILED, "not allowed to see the cluster");
-    }
-    let home = home.unwrap_or_default();
     let r = request;
     let what = (r.resource_type_filter, r.resource_name_filter, r.pattern_type_filter);
-    let filter = match filter(what, (r.principal_filter, r.host_filter, r.operation, r.permission_type)) {
-        Ok(filter) => filter,
-        Err(error) => return failed(errors::general(&error), &error.message),
+    let filter = filter(what, (r.principal_filter, r.host_filter, r.operation, r.permission_type));
+    let found = match filter.and_then(|filter| acls::list(session.caller(), filter.as_ref())) {
+        Ok(found) => found,
+        Err(error) => {
+            let (error_code, error_message) = (errors::cluster(&error), message(&error));
+            return describe_acls::Response { error_code, error_message, ..Default::default() };
+        }
     };
     let mut resources: BTreeMap<(ResourceKind, Pattern, String), Vec<describe_acls::Acl>> = BTreeMap::new();
-    session.gateway().view.read(|state| {
-        let means = |acl: &Acl| filter.as_ref().is_some_and(|filter| filter.means(acl));
-        for acl in state.acls().filter(|acl| means(acl) && acl.name.starts_with(&home)) {
-            let resource = resources.entry((acl.resource, acl.pattern, acl.name.clone())).or_default();
-            resource.push(describe_acls::Acl {
-                principal: acl.principal.clone(),
-                host: acl.host.clone(),
-                operation: acl.operation as i8,
-                permission_type: acl.permission as i8,
-            });
-        }
-    });
+    for acl in found {
+        resources.entry((acl.resource, acl.pattern, acl.name.clone())).or_default().push(describe_acls::Acl {
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
+            operation: acl.operation as i8,
+            permission_type: acl.permission as i8,
+        });
+    }
     let resources = resources.into_iter().map(|((resource, pattern, resource_name), acls)| describe_acls::Resource {
         resource_type: resource as i8,
         resource_name,
@@ -86,34 +74,25 @@ pub fn describe(session: &Session, request: describe_acls::Request) -> describe_
     describe_acls::Response { error_message: None, resources: resources.collect(), ..Default::default() }
 }
 
-/// Proposes each that is good. In the order of `commands`.
-async fn propose(session: &Session, commands: Vec<Result<Command, ErrorInfo>>) -> Vec<Result<Reply, ErrorInfo>> {
-    // Who looks after a tenant is judged by what each command names.
-    if session.home().is_none() && !session.allows(Operation::Alter, Resource::Cluster) {
-        let refused = ErrorInfo::new(ErrorCode::NotAuthorized, "not allowed to alter the cluster");
-        return commands.iter().map(|_| Err(refused.clone())).collect();
-    }
-    let good: Vec<Command> = commands.iter().filter_map(|command| command.as_ref().ok().cloned()).collect();
-    let mut replies = propose_each(session, good).await.into_iter();
-    let lost = || Err(ErrorInfo::new(ErrorCode::Internal, "metadata answered without a result"));
-    commands.into_iter().map(|command| command.and_then(|_| replies.next().unwrap_or_else(lost))).collect()
+/// `what` names the field.
+fn required<T: Wire<Proto = u32>>(code: i8, what: &str) -> Result<T, ErrorInfo> {
+    read(code)
+        .ok_or_else(|| ErrorInfo::new(ErrorCode::InvalidRequest, format!("invalid ACL: unsupported {what} {code}")))
 }
 
 pub async fn create(session: &Session, request: create_acls::Request) -> create_acls::Response {
     let creations = request.creations.into_iter().map(|c| {
-        let unknown = || ErrorInfo::new(ErrorCode::InvalidRequest, "a rule must say of what, which operation and how");
-        let acl = Acl {
-            resource: read(c.resource_type).ok_or_else(unknown)?,
-            pattern: read(c.resource_pattern_type).ok_or_else(unknown)?,
+        Ok(Acl {
+            resource: required(c.resource_type, "resource type")?,
+            pattern: required(c.resource_pattern_type, "pattern type")?,
             name: c.resource_name,
             principal: c.principal,
             host: c.host,
-            operation: read(c.operation).ok_or_else(unknown)?,
-            permission: read(c.permission_type).ok_or_else(unknown)?,
-        };
-        Ok(Command::CreateAcl(CreateAcl { by: session.principal.asker(), acl }))
+            operation: required(c.operation, "operation")?,
+            permission: required(c.permission_type, "permission type")?,
+        })
     });
-    let replies = propose(session, creations.collect()).await;
+    let replies = acls::create_each(session.caller(), creations.collect()).await;
     let results = replies.into_iter().map(|reply| create_acls::Created {
         error_code: reply.as_ref().err().map_or(code::NONE, errors::cluster),
         error_message: reply.as_ref().err().and_then(message),
@@ -125,17 +104,15 @@ pub async fn delete(session: &Session, request: delete_acls::Request) -> delete_
     let filters = request.filters.into_iter().map(|f| {
         let what = (f.resource_type_filter, f.resource_name_filter, f.pattern_type_filter);
         let filter = filter(what, (f.principal_filter, f.host_filter, f.operation, f.permission_type))?;
-        let nothing = || ErrorInfo::new(ErrorCode::InvalidRequest, "there are no rules of this kind");
-        Ok(Command::DeleteAcls(DeleteAcls { by: session.principal.asker(), filter: filter.ok_or_else(nothing)? }))
+        filter.ok_or_else(|| ErrorInfo::new(ErrorCode::InvalidRequest, "there are no rules of this kind"))
     });
-    let replies = propose(session, filters.collect()).await;
+    let replies = acls::delete(session.caller(), filters.collect()).await;
     let filter_results = replies.into_iter().map(|reply| match reply {
-        Ok(Reply::Acls(gone)) => delete_acls::Deleted {
+        Ok(deleted) => delete_acls::Deleted {
             error_message: None,
-            matching_acls: gone.acls.iter().map(|acl| matching(acl)).collect(),
+            matching_acls: deleted.iter().map(|acl| matching(acl)).collect(),
             ..Default::default()
         },
-        Ok(_) => delete_acls::Deleted { error_code: code::UNKNOWN_SERVER_ERROR, ..Default::default() },
         Err(error) => {
             let (error_code, error_message) = (errors::cluster(&error), message(&error));
             delete_acls::Deleted { error_code, error_message, matching_acls: Vec::new() }

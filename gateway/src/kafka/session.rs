@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use esker_metadata_core::rights::Operation;
 use esker_metadata_core::{QuotaKind, State};
-use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::lineup::Lineup;
 use super::listener::KafkaDoor;
+use crate::admin::Caller;
 use crate::auth::{Principal, Resource};
 use crate::gateway::Gateway;
 use crate::login::Exchange;
@@ -89,6 +89,17 @@ impl Session {
         &self.door.gateway
     }
 
+    pub fn caller(&self) -> Caller<'_> {
+        let door = &self.door;
+        Caller {
+            gateway: &door.gateway,
+            groups: &door.groups,
+            transactions: &door.transactions,
+            principal: &self.principal,
+            connection: self.number,
+        }
+    }
+
     /// Counts bytes against the client's quota. Gives the milliseconds for which nothing more is read.
     pub fn use_up(&self, kind: QuotaKind, client: &str, bytes: usize) -> i32 {
         self.charge(kind, client, bytes as f64)
@@ -99,26 +110,14 @@ impl Session {
         self.charge(QuotaKind::RequestTime, client, spent.as_secs_f64() * 100.0)
     }
 
-    /// The same for partitions made or deleted. With `refuses` only who owes nothing may; whether that is so comes first.
-    pub fn use_up_mutations(&self, client: &str, partitions: usize, refuses: bool) -> (bool, i32) {
-        let (kind, principal) = (QuotaKind::Mutations, &*self.principal.name);
-        if !refuses {
-            return (true, self.charge(kind, client, partitions as f64));
-        }
-        let (quotas, user) = (&self.gateway().quotas, User { principal, client });
-        match self.gateway().view.read(|state| quotas.take(state, kind, user, partitions as f64)) {
-            Ok(()) => (true, 0),
-            Err(owed) => (false, self.mute(owed)),
-        }
-    }
-
     fn charge(&self, kind: QuotaKind, client: &str, amount: f64) -> i32 {
         let (gateway, principal) = (self.gateway(), &*self.principal.name);
         let used = |state: &State| gateway.quotas.used(state, kind, User { principal, client }, amount);
         self.mute(gateway.view.read(used))
     }
 
-    fn mute(&self, wait: Duration) -> i32 {
+    /// Stops reading requests for this long. Returns the throttle time in milliseconds.
+    pub fn mute(&self, wait: Duration) -> i32 {
         if !wait.is_zero() {
             let mut muted = self.muted.lock();
             *muted = (*muted).max(Instant::now() + wait);
@@ -150,25 +149,17 @@ impl Session {
 
     /// For who wants to do it now: a refusal is noted.
     pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.gateway().admits(&self.principal, operation, resource)
+        self.caller().allows(operation, resource)
     }
 
     /// For lists, and where something else may allow it too.
     pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.gateway().allows(&self.principal, operation, resource)
+        self.caller().may(operation, resource)
     }
 
-    /// Begins the names of users and rules that it looks after, if those are not all.
-    pub fn home(&self) -> Option<String> {
-        self.gateway().tenant_ruled_by(&self.principal).map(|tenant| format!("{tenant}."))
-    }
-
-    /// Refuses who may not do it. Before anything is looked up: what is there is nobody's business who may not touch it.
+    /// Call it before any lookup. The error leaves the name out, because a request can refer to a topic by id.
     pub fn demand(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ErrorInfo> {
-        match self.allows(operation, resource) {
-            true => Ok(()),
-            false => Err(ErrorInfo::new(ErrorCode::NotAuthorized, format!("not allowed on {resource:?}"))),
-        }
+        Ok(self.caller().authorize_unnamed(operation, resource)?)
     }
 }
 
@@ -209,8 +200,9 @@ impl Session {
         self.bits(&GROUP, Resource::Group(group))
     }
 
+    /// None without Describe on the cluster, as in Kafka.
     pub fn cluster_operations(&self) -> i32 {
-        self.bits(&CLUSTER, Resource::Cluster)
+        if self.may(Operation::Describe, Resource::Cluster) { self.bits(&CLUSTER, Resource::Cluster) } else { 0 }
     }
 
     /// A bit for each that is allowed, at the place of its number.

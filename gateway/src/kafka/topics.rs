@@ -1,101 +1,57 @@
 //! Topics made, deleted and grown. Each item of a request has an outcome of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::Duration;
 
 use esker_kafka::{Uuid, bounded, code, create_partitions, create_topics, delete_topics};
-use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{
-    AddPartitions, COMMANDS_MAX, Command, CommandResult, CreateTopic, DeleteTopic, Reply, Setting,
-};
+use esker_metadata_core::Setting;
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, TopicId};
 
 use super::configs::source;
-use super::connection::deadline;
 use super::errors;
-use super::mutations::Mutations;
+use super::mutations::mutations;
 use super::session::{Call, Session, message};
-use crate::admin::placement::{MADE_WAIT, placed};
-use crate::admin::topics::check_settings;
-use crate::auth::Resource;
-use crate::gateway::unknown_topic;
-use crate::ids::random;
-
-/// Proposes commands, each with its own outcome.
-pub async fn propose_each(session: &Session, commands: Vec<Command>) -> Vec<Result<Reply, ErrorInfo>> {
-    let mut outcomes = Vec::with_capacity(commands.len());
-    for chunk in commands.chunks(COMMANDS_MAX) {
-        match session.gateway().propose(chunk.to_vec()).await {
-            Ok((_, results)) => outcomes.extend(results.into_iter().map(outcome)),
-            Err(error) => outcomes.extend(chunk.iter().map(|_| Err(error.clone()))),
-        }
-    }
-    outcomes
-}
-
-fn outcome(result: CommandResult) -> Result<Reply, ErrorInfo> {
-    result.map_err(|reject| ErrorInfo::new(reject.code, reject.reason))
-}
+use crate::admin::configs::may_describe_topic;
+use crate::admin::placement::MADE_WAIT;
+use crate::admin::topics::{self, NewTopic, Options, TopicRef};
 
 pub async fn create(session: &Session, call: &Call, request: create_topics::Request) -> create_topics::Response {
-    let (arrived, mut mutations) = (Instant::now(), Mutations::new(session, call, 6));
-    let mut count: BTreeMap<&str, usize> = BTreeMap::new();
-    request.topics.iter().for_each(|topic| *count.entry(&topic.name).or_default() += 1);
-    let twice: BTreeSet<String> = count.into_iter().filter(|(_, n)| *n > 1).map(|(name, _)| name.to_owned()).collect();
-    let (mut answers, mut commands, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut count: BTreeMap<String, usize> = BTreeMap::new();
+    request.topics.iter().for_each(|topic| *count.entry(topic.name.clone()).or_default() += 1);
+    let (mut names, mut items) = (Vec::new(), Vec::new());
     for topic in request.topics {
-        if !seen.insert(topic.name.clone()) {
-            continue;
-        }
-        let name = bounded(topic.name.as_str());
-        let command = match twice.contains(&topic.name) {
-            true => Err(ErrorInfo::new(ErrorCode::InvalidRequest, "the topic is named twice in the request")),
-            false => creation(session, topic, request.validate_only),
-        };
-        let command = command.and_then(|command| match request.validate_only {
-            true => Ok(command),
-            false => mutations.count(partitions_of(session, &command)).map(|()| command),
-        });
-        answers.push((name, command.as_ref().err().cloned()));
-        commands.extend(command.ok());
+        // One result for each name.
+        let Some((name, times)) = count.remove_entry(&topic.name) else { continue };
+        names.push(bounded(name));
+        items.push(if times > 1 { Err(duplicate()) } else { new_topic(topic) });
     }
-    let ids: Vec<TopicId> = commands.iter().map(|command| command.id).collect();
-    let proposed = propose_each(session, commands.into_iter().map(Command::CreateTopic).collect()).await;
-    if !request.validate_only {
-        let made: Vec<TopicId> = ids.iter().zip(&proposed).filter(|(_, o)| o.is_ok()).map(|(id, _)| *id).collect();
-        placed(&session.gateway().view, &made, deadline(arrived, request.timeout_ms, MADE_WAIT)).await;
-    }
-    let mut outcomes = ids.into_iter().zip(proposed);
-    let topics = answers.into_iter().map(|(name, refusal)| match refusal {
-        Some(error) => failed(name, &error),
-        None => match outcomes.next() {
-            Some((id, Ok(_))) => created(session, name, id),
-            Some((_, Err(error))) => failed(name, &error),
-            None => failed(name, &ErrorInfo::new(ErrorCode::Internal, "no outcome")),
-        },
+    let mut options = Options {
+        validate_only: request.validate_only,
+        leader_wait: leader_wait(request.timeout_ms),
+        mutations: mutations(call, 6),
+    };
+    let outcomes = topics::create(session.caller(), items, &mut options).await;
+    let topics = names.into_iter().zip(outcomes).map(|(name, outcome)| match outcome {
+        Ok(topic) => created(session, name, topic.id),
+        Err(error) => failed(name, &error),
     });
-    create_topics::Response { throttle_time_ms: mutations.throttled_ms, topics: topics.collect() }
+    create_topics::Response { throttle_time_ms: session.mute(options.mutations.throttle), topics: topics.collect() }
 }
 
-fn partitions_of(session: &Session, command: &CreateTopic) -> usize {
-    let default =
-        || session.gateway().view.read(|state| state.cluster().map_or(1, |cluster| cluster.default_partitions));
-    if command.partitions == 0 { default() as usize } else { command.partitions as usize }
+fn leader_wait(timeout_ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)).min(MADE_WAIT)
 }
 
-fn creation(
-    session: &Session,
-    topic: create_topics::RequestTopic,
-    validate_only: bool,
-) -> Result<CreateTopic, ErrorInfo> {
-    if !session.may(Operation::Create, Resource::Cluster) {
-        session.demand(Operation::Create, Resource::Topic(&topic.name))?;
-    }
+fn duplicate() -> ErrorInfo {
+    ErrorInfo::new(ErrorCode::InvalidRequest, "the topic is named twice in the request")
+}
+
+fn new_topic(topic: create_topics::RequestTopic) -> Result<NewTopic, ErrorInfo> {
     let partitions = match (topic.num_partitions, topic.assignments.len()) {
-        (-1, 0) => 0,
-        (count, 0) if count > 0 => count.unsigned_abs(),
-        (-1, assigned) => assigned as u32,
+        (-1, 0) => None,
+        (count, 0) if count > 0 => Some(count.unsigned_abs()),
+        (-1, assigned) => Some(assigned as u32),
         (count, 0) => return Err(ErrorInfo::new(ErrorCode::InvalidPartitions, format!("{count} partitions"))),
         _ => {
             let both = "give either a number of partitions or where each shall be, not both";
@@ -109,7 +65,7 @@ fn creation(
         return Err(ErrorInfo::new(ErrorCode::InvalidPartitions, "assignments must be of partitions 0, 1, 2, ..."));
     }
     let assigned = topic.assignments.first().map(|assignment| assignment.broker_ids.len());
-    let replication = match (topic.replication_factor, assigned) {
+    let replication_factor = match (topic.replication_factor, assigned) {
         (-1, None) => None,
         (factor, None) if factor > 0 => Some(u32::from(factor.unsigned_abs())),
         (-1, Some(copies)) => Some(u32::try_from(copies).unwrap_or(u32::MAX)),
@@ -117,10 +73,8 @@ fn creation(
             return Err(ErrorInfo::new(ErrorCode::InvalidReplicationFactor, format!("replication factor {factor}")));
         }
     };
-    let settings: Vec<Setting> = topic.configs.into_iter().map(|c| Setting { name: c.name, value: c.value }).collect();
-    check_settings(session.gateway(), &settings)?;
-    let id = TopicId::from_random(random()?);
-    Ok(CreateTopic { id, name: topic.name, partitions, replication, settings, internal: false, validate_only })
+    let configs = topic.configs.into_iter().map(|c| Setting { name: c.name, value: c.value }).collect();
+    Ok(NewTopic { name: topic.name, id: None, partitions, replication_factor, configs })
 }
 
 fn failed(name: String, error: &ErrorInfo) -> create_topics::Topic {
@@ -130,10 +84,21 @@ fn failed(name: String, error: &ErrorInfo) -> create_topics::Topic {
 
 /// As it is now, if it is there: a request that only asked leaves nothing.
 fn created(session: &Session, name: String, id: TopicId) -> create_topics::Topic {
+    let may_describe = may_describe_topic(session.caller(), &name);
     session.gateway().view.read(|state| {
         let Some(topic) = state.topic(id) else {
             return create_topics::Topic { name, configs: Some(Vec::new()), ..Default::default() };
         };
+        if !may_describe {
+            let (topic_id, topic_config_error_code) = (Uuid(topic.id.0), code::TOPIC_AUTHORIZATION_FAILED);
+            return create_topics::Topic {
+                name,
+                topic_id,
+                topic_config_error_code,
+                configs: Some(Vec::new()),
+                ..Default::default()
+            };
+        }
         let quorum = state.cluster().map_or(topic.settings.quorum, |cluster| cluster.quorum);
         let configs = topic.settings.describe(quorum, state.topic_defaults(topic)).into_iter().map(|setting| {
             create_topics::Config {
@@ -156,101 +121,55 @@ fn created(session: &Session, name: String, id: TopicId) -> create_topics::Topic
 }
 
 pub async fn delete(session: &Session, call: &Call, request: delete_topics::Request) -> delete_topics::Response {
-    let mut mutations = Mutations::new(session, call, 5);
     let by_name = request.topic_names.into_iter().map(|name| (Some(name), Uuid::default()));
     let asked: BTreeSet<(Option<String>, Uuid)> =
         by_name.chain(request.topics.into_iter().map(|topic| (topic.name, topic.topic_id))).collect();
-    let (mut answers, mut commands) = (Vec::new(), Vec::new());
-    for (name, id) in asked {
-        let may = |topic: &str| match session.may(Operation::Delete, Resource::Cluster) {
-            true => Ok(()),
-            false => session.demand(Operation::Delete, Resource::Topic(topic)),
-        };
-        let allowed = match &name {
-            Some(name) if id.is_nil() => may(name).and_then(|()| {
-                let found = session.gateway().view.read(|state| state.topic_by_name(name).cloned());
-                found.ok_or_else(|| unknown_topic(name))
-            }),
-            Some(_) => Err(ErrorInfo::new(ErrorCode::InvalidRequest, "give either a name or an id")),
-            None => {
-                let found = session.gateway().view.read(|state| state.topic(TopicId(id.0)).cloned());
-                let unknown = || ErrorInfo::new(ErrorCode::UnknownTopicId, "there is no topic with this id");
-                found.ok_or_else(unknown).and_then(|topic| may(&topic.name).map(|()| topic))
-            }
-        };
-        let counted = allowed.and_then(|topic| mutations.count(topic.partitions.len()).map(|()| topic));
-        match counted {
-            Ok(topic) => {
-                commands.push(Command::DeleteTopic(DeleteTopic { topic: topic.id }));
-                answers.push((Some(topic.name.clone()), Uuid(topic.id.0), None));
-            }
-            Err(error) => answers.push((name, id, Some(error))),
-        }
-    }
-    let mut outcomes = propose_each(session, commands).await.into_iter();
-    let responses = answers.into_iter().map(|(name, topic_id, refusal)| {
-        let error = refusal.or_else(|| outcomes.next().and_then(Result::err));
-        delete_topics::Topic {
+    let items = asked.iter().map(|(name, id)| match name {
+        Some(name) if id.is_nil() => Ok(TopicRef::Name(name.clone())),
+        Some(_) => Err(ErrorInfo::new(ErrorCode::InvalidRequest, "give either a name or an id")),
+        None => Ok(TopicRef::Id(TopicId(id.0))),
+    });
+    let (items, mut mutations) = (items.collect(), mutations(call, 5));
+    let outcomes = topics::delete(session.caller(), items, &mut mutations).await;
+    let responses = asked.into_iter().zip(outcomes).map(|((name, topic_id), outcome)| match outcome {
+        Ok(deleted) => delete_topics::Topic {
+            name: Some(deleted.topic.name.clone()),
+            topic_id: Uuid(deleted.topic.id.0),
+            error_code: code::NONE,
+            error_message: None,
+        },
+        Err(error) => delete_topics::Topic {
             // Null only in versions that may have it.
             name: name.or_else(|| (call.version < 6).then(String::new)),
             topic_id,
-            error_code: error.as_ref().map_or(code::NONE, errors::general),
-            error_message: error.as_ref().and_then(message),
-        }
+            error_code: errors::general(&error),
+            error_message: message(&error),
+        },
     });
-    delete_topics::Response { throttle_time_ms: mutations.throttled_ms, responses: responses.collect() }
+    delete_topics::Response { throttle_time_ms: session.mute(mutations.throttle), responses: responses.collect() }
 }
 
 pub async fn grow(session: &Session, call: &Call, request: create_partitions::Request) -> create_partitions::Response {
-    let (arrived, mut mutations) = (Instant::now(), Mutations::new(session, call, 3));
-    let (mut answers, mut commands, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for topic in request.topics {
-        let refusal = match seen.insert(topic.name.clone()) {
-            false => Err(ErrorInfo::new(ErrorCode::InvalidRequest, "the topic is named twice in the request")),
-            true => growth(session, &topic, request.validate_only).and_then(|(grown, command)| {
-                let counted = if request.validate_only { Ok(()) } else { mutations.count(grown) };
-                counted.map(|()| command)
-            }),
-        };
-        answers.push((topic.name, refusal.as_ref().err().cloned()));
-        commands.extend(refusal.ok());
-    }
-    let grown: Vec<TopicId> = commands.iter().map(|command| command.topic).collect();
-    let mut outcomes =
-        propose_each(session, commands.into_iter().map(Command::AddPartitions).collect()).await.into_iter();
-    if !request.validate_only {
-        placed(&session.gateway().view, &grown, deadline(arrived, request.timeout_ms, MADE_WAIT)).await;
-    }
-    let results = answers.into_iter().map(|(name, refusal)| {
-        let error = refusal.or_else(|| outcomes.next().and_then(Result::err));
-        create_partitions::Topic {
-            name: bounded(name),
-            error_code: error.as_ref().map_or(code::NONE, errors::general),
-            error_message: error.as_ref().and_then(message),
-        }
+    let mut seen = BTreeSet::new();
+    let items = request.topics.iter().map(|topic| match u32::try_from(topic.count) {
+        _ if !seen.insert(&topic.name) => Err(duplicate()),
+        Ok(total) => Ok((topic.name.clone(), total)),
+        Err(_) => Err(ErrorInfo::new(ErrorCode::InvalidPartitions, format!("{} partitions", topic.count))),
     });
-    create_partitions::Response { throttle_time_ms: mutations.throttled_ms, results: results.collect() }
-}
-
-/// With how many there will be more.
-fn growth(
-    session: &Session,
-    topic: &create_partitions::RequestTopic,
-    validate_only: bool,
-) -> Result<(usize, AddPartitions), ErrorInfo> {
-    if !session.allows(Operation::Alter, Resource::Topic(&topic.name)) {
-        return Err(ErrorInfo::new(ErrorCode::NotAuthorized, "not allowed to alter the topic"));
-    }
-    let record = session.gateway().view.read(|state| state.topic_by_name(&topic.name).cloned());
-    let record = record.ok_or_else(|| unknown_topic(&topic.name))?;
-    let now = u32::try_from(record.partitions.len()).unwrap_or(u32::MAX);
-    let invalid = |why: String| Err(ErrorInfo::new(ErrorCode::InvalidPartitions, why));
-    match u32::try_from(topic.count) {
-        Ok(total) if total == now => invalid(format!("topic {:?} has {now} partitions already", topic.name)),
-        Ok(total) => {
-            let more = total.saturating_sub(now) as usize;
-            Ok((more, AddPartitions { topic: record.id, total, validate_only }))
-        }
-        Err(_) => invalid(format!("{} partitions", topic.count)),
+    let items = items.collect();
+    let mut options = Options {
+        validate_only: request.validate_only,
+        leader_wait: leader_wait(request.timeout_ms),
+        mutations: mutations(call, 3),
+    };
+    let outcomes = topics::grow(session.caller(), items, &mut options).await;
+    let results = request.topics.into_iter().zip(outcomes).map(|(topic, outcome)| create_partitions::Topic {
+        name: bounded(topic.name),
+        error_code: outcome.as_ref().err().map_or(code::NONE, errors::general),
+        error_message: outcome.as_ref().err().and_then(message),
+    });
+    create_partitions::Response {
+        throttle_time_ms: session.mute(options.mutations.throttle),
+        results: results.collect(),
     }
 }

@@ -3,64 +3,48 @@
 use std::collections::BTreeMap;
 
 use esker_kafka::{alter_user_scram_credentials as alter_api, code, describe_user_scram_credentials as describe_api};
-use esker_metadata_core::rights::Operation;
 use esker_metadata_core::wire::Wire;
-use esker_metadata_core::{AlterUser, Command, CredentialRecord, Mechanism, Secret};
+use esker_metadata_core::{CredentialRecord, Mechanism, Secret};
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
 use super::errors;
 use super::session::{Session, message};
-use crate::auth::Resource;
-use crate::ids::random;
+use crate::admin::users::{self, UserChange};
 use crate::login::digest_of;
 
 pub fn describe(session: &Session, request: describe_api::Request) -> describe_api::Response {
-    let home = session.home();
-    if home.is_none() && !session.allows(Operation::Describe, Resource::Cluster) {
-        let error_message = Some("not allowed to see the cluster".to_owned());
-        let error_code = code::CLUSTER_AUTHORIZATION_FAILED;
-        return describe_api::Response { error_code, error_message, ..Default::default() };
-    }
     let mut named: BTreeMap<String, usize> = BTreeMap::new();
-    let asked = request.users.unwrap_or_default();
-    asked.into_iter().for_each(|user| *named.entry(user.name).or_default() += 1);
-    let home = home.unwrap_or_default();
-    let results = session.gateway().view.read(|state| {
-        let infos = |user: &str| {
-            let info = |row: &CredentialRecord| describe_api::Credential {
-                mechanism: row.mechanism as i8,
-                iterations: i32::try_from(row.iterations).unwrap_or(i32::MAX),
-            };
-            state.credentials(user).filter(|_| user.starts_with(&home)).map(|row| info(row)).collect::<Vec<_>>()
-        };
-        let found = |user: &str, credential_infos| describe_api::User {
-            user: user.to_owned(),
-            error_message: None,
-            credential_infos,
-            ..Default::default()
-        };
-        if named.is_empty() {
-            let all = state.users().map(|user| (user, infos(&user.name))).filter(|(_, infos)| !infos.is_empty());
-            return all.map(|(user, infos)| found(&user.name, infos)).collect();
+    request.users.unwrap_or_default().into_iter().for_each(|user| *named.entry(user.name).or_default() += 1);
+    let found = match users::list(session.caller(), |name| named.is_empty() || named.contains_key(name)) {
+        Ok(found) => found,
+        Err(error) => {
+            let (error_code, error_message) = (errors::cluster(&error), message(&error));
+            return describe_api::Response { error_code, error_message, ..Default::default() };
         }
-        let one = |(user, times): (&String, &usize)| {
-            let failed = |error_code, reason: &str| describe_api::User {
-                error_code,
-                error_message: Some(reason.to_owned()),
-                ..found(user, Vec::new())
-            };
-            match infos(user) {
-                _ if *times > 1 => failed(code::DUPLICATE_RESOURCE, "the user is named twice in the request"),
-                infos if infos.is_empty() || user.is_empty() => {
-                    failed(code::RESOURCE_NOT_FOUND, "there is no password of such a user")
-                }
-                infos => found(user, infos),
-            }
+    };
+    let info = |(mechanism, iterations): (Mechanism, u32)| describe_api::Credential {
+        mechanism: mechanism as i8,
+        iterations: i32::try_from(iterations).unwrap_or(i32::MAX),
+    };
+    let mut results = BTreeMap::new();
+    for user in found.into_iter().filter(|user| !user.credentials.is_empty()) {
+        let (name, credential_infos) = (&user.record.name, user.credentials.into_iter().map(info).collect());
+        let result =
+            describe_api::User { user: name.clone(), error_code: code::NONE, error_message: None, credential_infos };
+        results.insert(name.clone(), result);
+    }
+    for (user, times) in named {
+        let (error_code, reason) = match results.contains_key(&user) {
+            _ if times > 1 => (code::DUPLICATE_RESOURCE, "the user is named twice in the request"),
+            false => (code::RESOURCE_NOT_FOUND, "there is no password of such a user"),
+            true => continue,
         };
-        named.iter().map(one).collect()
-    });
-    describe_api::Response { error_message: None, results, ..Default::default() }
+        let error_message = Some(reason.to_owned());
+        results
+            .insert(user.clone(), describe_api::User { user, error_code, error_message, credential_infos: Vec::new() });
+    }
+    describe_api::Response { error_message: None, results: results.into_values().collect(), ..Default::default() }
 }
 
 /// What one user is to get and to lose.
@@ -82,59 +66,37 @@ pub async fn alter(session: &Session, request: alter_api::Request) -> alter_api:
     }
     let mut results = Vec::with_capacity(users.len());
     for (user, changes) in users {
-        let changed = alter_one(session, &user, changes).await;
-        let error = changed.as_ref().err();
-        results.push(alter_api::Altered {
-            user,
-            error_code: error.map_or(code::NONE, error_code),
-            error_message: error.and_then(message),
-        });
+        let change = user_change(session, changes);
+        let invalid = change.as_ref().err().map(|(error_code, _)| *error_code);
+        let error = users::alter(session.caller(), &user, change.map_err(|(_, error)| error)).await.err();
+        let error_code = match &error {
+            None => code::NONE,
+            Some(error) if error.error_code() == Some(ErrorCode::NotAuthorized) => errors::cluster(error),
+            Some(error) => invalid.unwrap_or_else(|| errors::general(error)),
+        };
+        results.push(alter_api::Altered { user, error_code, error_message: error.as_ref().and_then(message) });
     }
     alter_api::Response { throttle_time_ms: 0, results }
 }
 
-async fn alter_one(session: &Session, user: &str, changes: Changes) -> Result<(), ErrorInfo> {
-    let refuse = |code, reason: &str| Err(ErrorInfo::new(code, reason));
-    if session.home().is_none() && !session.allows(Operation::Alter, Resource::Cluster) {
-        return refuse(ErrorCode::NotAuthorized, "not allowed to alter the cluster");
-    }
-    // What comes here logs in as the user.
+/// An error comes with its Kafka code, because `ErrorCode` has none for a duplicate.
+fn user_change(session: &Session, changes: Changes) -> Result<UserChange, (i16, ErrorInfo)> {
+    let coded = |error: ErrorInfo| (errors::general(&error), error);
+    // The request carries the salted password, which is enough to authenticate.
     if !session.door.listener.config.has_tls() && !session.principal.host().to_canonical().is_loopback() {
-        return refuse(
-            ErrorCode::UnacceptableCredential,
-            "passwords are set over TLS, or on the gateway's own machine",
-        );
+        let reason = "passwords are set over TLS, or on the gateway's own machine";
+        return Err(coded(ErrorInfo::new(ErrorCode::UnacceptableCredential, reason)));
     }
-    let credentials = changes.credentials.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let without = changes.without.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let mut named: Vec<Mechanism> = credentials.iter().map(|c| c.mechanism).chain(without.iter().copied()).collect();
+    let set_credentials = changes.credentials.into_iter().collect::<Result<Vec<_>, _>>().map_err(coded)?;
+    let delete_credentials = changes.without.into_iter().collect::<Result<Vec<_>, _>>().map_err(coded)?;
+    let mut named: Vec<Mechanism> =
+        set_credentials.iter().map(|c| c.mechanism).chain(delete_credentials.iter().copied()).collect();
     named.sort_unstable();
     if named.windows(2).any(|pair| pair[0] == pair[1]) {
-        return refuse(ErrorCode::InvalidRequest, TWICE);
+        let error = ErrorInfo::new(ErrorCode::InvalidRequest, "the user's mechanism is named twice in the request");
+        return Err((code::DUPLICATE_RESOURCE, error));
     }
-    let command = AlterUser {
-        by: session.principal.asker(),
-        name: user.to_owned(),
-        admin: None,
-        disabled: None,
-        credentials,
-        without,
-        log_out: false,
-        delete: false,
-        decoy: Secret(random()?.to_vec()),
-        tenant: None,
-        groups: None,
-    };
-    session.gateway().propose_one(Command::AlterUser(command)).await.map(drop)
-}
-
-const TWICE: &str = "the user's mechanism is named twice in the request";
-
-fn error_code(error: &ErrorInfo) -> i16 {
-    match error.error_code() {
-        Some(ErrorCode::InvalidRequest) if error.message == TWICE => code::DUPLICATE_RESOURCE,
-        _ => errors::cluster(error),
-    }
+    Ok(UserChange { set_credentials, delete_credentials, ..UserChange::default() })
 }
 
 fn mechanism(number: i8) -> Result<Mechanism, ErrorInfo> {

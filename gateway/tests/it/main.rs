@@ -1,5 +1,7 @@
 //! Whole gateways in this process: real QUIC, real links, the real client; metadata and bookies in memory.
 
+mod admin;
+mod audit;
 mod bookie;
 mod byte_quotas;
 mod compaction;
@@ -38,6 +40,7 @@ mod native_login;
 mod native_rights;
 mod native_tenants;
 mod objects;
+mod permissions;
 mod produce;
 mod tokens;
 mod transactions;

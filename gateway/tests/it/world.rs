@@ -37,6 +37,8 @@ pub struct Running {
     /// Cancelled: the gateway hears nothing new of metadata, and does not know it.
     pub news: CancellationToken,
     registry: Registry,
+    /// The gateway's copy of the metadata.
+    pub view: View,
 }
 
 impl Running {
@@ -58,13 +60,18 @@ const CLUSTER: ClusterId = ClusterId([0xc1; 16]);
 
 impl World {
     pub async fn new(bookies: u64, quorum: Quorum) -> Self {
-        let init = InitCluster {
+        Self::new_with(bookies, quorum, |_| {}).await
+    }
+
+    pub async fn new_with(bookies: u64, quorum: Quorum, change: impl FnOnce(&mut InitCluster)) -> Self {
+        let mut init = InitCluster {
             id: CLUSTER,
             quorum,
             auto_create_topics: false,
             default_partitions: 1,
             version: esker_metadata_core::VERSION_MAX,
         };
+        change(&mut init);
         let mut world = Self::without_nodes(vec![Command::InitCluster(init)]);
         for id in 1..=bookies {
             world.disks.push(Disk::new(Member { bookie: BookieId(id), instance: InstanceId([id as u8; 16]) }));
@@ -155,10 +162,11 @@ impl World {
         config.internal.listen = format!("inproc:{name}");
         change(&mut config);
         let mut registry = Registry::default();
+        let view = View::follow(&self.store, news.clone());
         let deps = Deps {
             network: self.network(Role::Gateway, name, boot),
             store: Arc::new(self.store.clone()),
-            view: View::follow(&self.store, news.clone()),
+            view: view.clone(),
             registry: &mut registry,
             cancel: cancel.clone(),
         };
@@ -170,7 +178,7 @@ impl World {
             }
         })
         .await;
-        self.gateways.insert(name.to_owned(), Running { server, cancel, news, registry });
+        self.gateways.insert(name.to_owned(), Running { server, cancel, news, registry, view });
         &self.gateways[name].server
     }
 

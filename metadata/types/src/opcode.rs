@@ -42,6 +42,10 @@ pub mod client {
     pub const CALL_INIT_TRANSACTIONS: u16 = 147;
     pub const CALL_END_TRANSACTION: u16 = 148;
     pub const CALL_COMMIT_IN_TRANSACTION: u16 = 149;
+    pub const CALL_COORDINATORS: u16 = 170;
+    pub const CALL_DELETE_GROUP: u16 = 171;
+    pub const CALL_VALIDATE_CREATE_TOPIC: u16 = 172;
+    pub const CALL_VALIDATE_ALTER_TOPIC: u16 = 173;
     pub const CALL_PLAN_FORCE_CLOSE: u16 = 140;
     pub const CALL_FORGET_NODE: u16 = 141;
     pub const CALL_USAGE: u16 = 142;

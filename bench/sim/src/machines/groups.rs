@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use esker_gateway_core::groups::{
     Commit, CommitOffset, Config, ConsumerHeartbeat, Coordinator, Fetch, GroupMachine, Identity, Partitions, Request,
-    Response, Times, Topics,
+    Response, Subscriber, Times, Topics,
 };
 use esker_types::{PartitionId, TopicId};
 
@@ -52,6 +52,7 @@ impl Guest for GroupMachine<OneTopic> {
             Question::Stir(member) => Request::ConsumerHeartbeat(ConsumerHeartbeat {
                 group: "members".to_owned(),
                 who: Identity { member: format!("m{member}"), instance: None },
+                subscriber: Subscriber::Unrestricted,
                 epoch: 0,
                 rack: None,
                 client_id: String::new(),
@@ -113,6 +114,14 @@ impl Topics for OneTopic {
 
     fn each(&self, f: &mut dyn FnMut(&str, TopicId, u32)) {
         f(TOPIC, ID, PARTITIONS);
+    }
+
+    fn may_describe(&self, _: &Subscriber, _: &str) -> bool {
+        true
+    }
+
+    fn acls_hash(&self) -> u64 {
+        0
     }
 
     fn revision(&self) -> u64 {

@@ -30,6 +30,11 @@ pub async fn run(command: Group) -> Result<()> {
             describe(&described, &places, output.json);
             Ok(())
         }
+        Group::Delete { group, connect } => {
+            connect::connect(&connect).await?.admin().delete_group(&group).await?;
+            eprintln!("deleted group {group}");
+            Ok(())
+        }
         Group::ResetOffsets { group, to, topics, dry_run, connect, output } => {
             let admin = connect::connect(&connect).await?.admin();
             let Plan { moves, gone } = groups::plan(&admin, &group, to, &topics).await?;

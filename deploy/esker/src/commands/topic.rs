@@ -11,12 +11,26 @@ use serde_json::json;
 use super::{connect, parse, table, top};
 use crate::args::{Order, Topic};
 
+const WRITE_QUORUM: &str = "esker.write.quorum";
+
 pub async fn run(command: Topic) -> Result<()> {
     match command {
-        Topic::Create { name, partitions, settings, connect } => {
-            let pairs = parse::settings(&settings)?;
+        Topic::Create { name, partitions, replication_factor, settings, dry_run, connect } => {
+            let mut pairs = parse::settings(&settings)?;
+            if let Some(factor) = replication_factor {
+                if pairs.iter().any(|(key, _)| key == WRITE_QUORUM) {
+                    bail!("--replication-factor sets {WRITE_QUORUM}: pass the flag or the config, not both");
+                }
+                pairs.push((WRITE_QUORUM.to_owned(), factor.to_string()));
+            }
             let pairs: Vec<(&str, &str)> = pairs.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-            let created = connect::connect(&connect).await?.admin().create_topic(&name, partitions, &pairs).await?;
+            let admin = connect::connect(&connect).await?.admin();
+            if dry_run {
+                let partitions = admin.validate_create_topic(&name, partitions, &pairs).await?;
+                eprintln!("would create {name} with {partitions} partitions");
+                return Ok(());
+            }
+            let created = admin.create_topic(&name, partitions, &pairs).await?;
             eprintln!("created {name} with {} partitions", created.partitions);
         }
         Topic::List { sort, connect, output } => {
@@ -31,7 +45,7 @@ pub async fn run(command: Topic) -> Result<()> {
             let owner = |id: u64| metadata.gateways.iter().find(|g| g.id == id).map_or("nobody", |g| g.name.as_str());
             describe(&topic, owner, output.json);
         }
-        Topic::Alter { name, partitions, settings, connect } => {
+        Topic::Alter { name, partitions, settings, dry_run, connect } => {
             if partitions.is_none() && settings.is_empty() {
                 bail!("nothing to change: give --partitions or --config");
             }
@@ -40,7 +54,13 @@ pub async fn run(command: Topic) -> Result<()> {
             let (reset, set): (Vec<_>, Vec<_>) = pairs.iter().partition(|(_, value)| value.is_empty());
             let set: Vec<(&str, &str)> = set.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
             let reset: Vec<&str> = reset.iter().map(|(k, _)| k.as_str()).collect();
-            connect::connect(&connect).await?.admin().alter_topic(&name, partitions.unwrap_or(0), &set, &reset).await?;
+            let admin = connect::connect(&connect).await?.admin();
+            if dry_run {
+                admin.validate_alter_topic(&name, partitions.unwrap_or(0), &set, &reset).await?;
+                eprintln!("would change {name}");
+                return Ok(());
+            }
+            admin.alter_topic(&name, partitions.unwrap_or(0), &set, &reset).await?;
             eprintln!("changed {name}");
         }
         Topic::Delete { name, connect } => {

@@ -188,3 +188,22 @@ impl Drop for Node {
         let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn topics_take_a_replication_factor_and_groups_can_be_deleted() {
+    let broker = Standalone::start(&[]).await;
+    let fails = |args: &[&str], words: &[&str]| crate::support::refused(broker.run(args), 1, words);
+    fails(&["topic", "create", "orders", "--replication-factor", "3"], &["3 copies"]);
+    fails(
+        &["topic", "create", "orders", "--replication-factor", "1", "--config", "esker.write.quorum=1"],
+        &["not both"],
+    );
+    broker.ok(&["topic", "create", "orders", "--dry-run"]);
+    broker.ok(&["topic", "create", "orders", "--replication-factor", "1"]);
+    broker.ok(&["topic", "alter", "orders", "--partitions", "2", "--dry-run"]);
+    assert_eq!(documents(&broker.ok(&["topic", "list", "--json"]))[0]["partitions"], 1);
+
+    broker.ok(&["group", "reset-offsets", "billing", "--topic", "orders", "--to", "earliest"]);
+    broker.ok(&["group", "delete", "billing"]);
+    fails(&["group", "delete", "billing"], &["there is no group"]);
+}

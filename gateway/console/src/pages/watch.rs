@@ -93,6 +93,7 @@ impl Noted {
             "login-refused" => "was not let in",
             "refused" => "was refused",
             "changed" => "changed rights",
+            "operation" => "ran the operation",
             _ => "did something",
         };
         let times = value["times"].as_u64().unwrap_or(1);

@@ -1,5 +1,6 @@
 //! Requests and responses as plain data: the door translates between these and Kafka's encodings.
 
+use core::net::IpAddr;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -246,10 +247,22 @@ pub const LEAVE_EPOCH: i32 = -1;
 /// A static member that will be back.
 pub const LEAVE_STATIC_EPOCH: i32 = -2;
 
+/// Whose ACLs decide which topics a member's pattern resolves to.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subscriber {
+    /// The member's listener does not enforce ACLs.
+    Unrestricted,
+    Principal {
+        name: String,
+        host: IpAddr,
+    },
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerHeartbeat {
     pub group: String,
     pub who: Identity,
+    pub subscriber: Subscriber,
     pub epoch: i32,
     pub rack: Option<String>,
     pub client_id: String,

@@ -61,7 +61,9 @@ pub struct Consumer {
     holders: BTreeMap<TopicId, BTreeMap<i32, String>>,
     /// When our copy of the metadata is compared with `topics_hash` next, and the revision seen last.
     look_at: Time,
-    seen_revision: u64,
+    seen_revision: Option<u64>,
+    /// Hash of the topics and ACLs against which the subscriptions were last resolved.
+    seen_inputs: Option<u64>,
     /// The header, and members, whose stored value is not their state. Members that are gone are among them.
     dirty: bool,
     dirty_members: BTreeSet<String>,
@@ -92,7 +94,8 @@ impl Consumer {
             waiting: BTreeSet::new(),
             holders: BTreeMap::new(),
             look_at: Time::ZERO,
-            seen_revision: 0,
+            seen_revision: Some(0),
+            seen_inputs: None,
             dirty: false,
             dirty_members: BTreeSet::new(),
             stored: false,

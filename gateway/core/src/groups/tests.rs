@@ -6,6 +6,7 @@ mod hostile;
 mod mixed;
 mod mixed_model;
 mod offsets;
+mod patterns;
 mod transactions;
 mod waiting;
 mod world;

@@ -2,6 +2,8 @@ use std::time::Duration;
 
 use esker_types::{PartitionId, TopicId};
 
+use super::api::Subscriber;
+
 /// Settings of one group of the consumer protocol; None: as the coordinator's [`Config`](super::Config) says.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Times {
@@ -22,7 +24,11 @@ pub trait Topics {
     fn first_written(&self, partition: PartitionId) -> Option<i64>;
     /// Calls `f` with every topic that is not internal, in the order of names.
     fn each(&self, f: &mut dyn FnMut(&str, TopicId, u32));
-    /// Grows whenever topics change.
+    /// Whether the subscriber has the Describe permission on the topic.
+    fn may_describe(&self, subscriber: &Subscriber, topic: &str) -> bool;
+    /// Changes whenever a result of [`Topics::may_describe`] can change.
+    fn acls_hash(&self) -> u64;
+    /// Grows whenever topics or ACLs change.
     fn revision(&self) -> u64;
     /// Whether every gateway of the cluster understands groups whose members speak both protocols.
     fn protocols_mix(&self) -> bool;

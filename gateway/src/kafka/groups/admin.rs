@@ -4,32 +4,21 @@ use std::collections::BTreeSet;
 
 use esker_gateway_core::groups as core;
 use esker_kafka::{code, delete_groups, describe_groups, list_groups};
-use esker_metadata_core::rights::Operation;
 
-use super::{error_code, may_see};
-use crate::auth::Resource;
+use super::{ask, failure};
 use crate::kafka::session::Session;
 
 pub async fn describe(session: &Session, request: describe_groups::Request) -> describe_groups::Response {
     let mut groups = Vec::new();
     // Each once, however often it was named.
     for group in request.groups.into_iter().collect::<BTreeSet<_>>() {
-        let described = match may_see(session, &group) {
-            true => session.door.groups.call(core::Request::Describe { group: group.clone() }).await,
-            false => {
-                let error_code = code::GROUP_AUTHORIZATION_FAILED;
-                groups.push(describe_groups::Group { error_code, group_id: group, ..Default::default() });
-                continue;
+        groups.push(match ask(session, core::Request::Describe { group: group.clone() }).await {
+            Ok(core::Response::Describe(described)) => {
+                let operations =
+                    if request.include_authorized_operations { session.group_operations(&group) } else { i32::MIN };
+                shown(described, operations)
             }
-        };
-        let operations =
-            if request.include_authorized_operations { session.group_operations(&group) } else { i32::MIN };
-        groups.push(match described {
-            core::Response::Describe(described) => shown(described, operations),
-            _ => {
-                let error_code = code::UNKNOWN_SERVER_ERROR;
-                describe_groups::Group { error_code, group_id: group, ..Default::default() }
-            }
+            other => describe_groups::Group { error_code: failure(other), group_id: group, ..Default::default() },
         });
     }
     describe_groups::Response { throttle_time_ms: 0, groups }
@@ -58,13 +47,9 @@ fn shown(described: core::Described, authorized_operations: i32) -> describe_gro
 /// The groups that this gateway coordinates: tools ask every broker.
 pub async fn list(session: &Session, request: list_groups::Request) -> list_groups::Response {
     let filter = core::List { states: request.states_filter, types: request.types_filter };
-    match session.door.groups.list(&filter).await {
+    match crate::admin::groups::list(session.caller(), &filter).await {
         Ok(listed) => {
-            let sees_all = session.may(Operation::Describe, Resource::Cluster);
-            let seen = listed
-                .into_iter()
-                .filter(|group| sees_all || session.may(Operation::Describe, Resource::Group(&group.group)));
-            let groups = seen.map(|group| list_groups::Group {
+            let groups = listed.into_iter().map(|group| list_groups::Group {
                 group_id: group.group,
                 protocol_type: group.protocol_type,
                 group_state: group.state.to_owned(),
@@ -79,12 +64,9 @@ pub async fn list(session: &Session, request: list_groups::Request) -> list_grou
 pub async fn delete(session: &Session, request: delete_groups::Request) -> delete_groups::Response {
     let mut results = Vec::new();
     for group in request.groups_names.into_iter().collect::<BTreeSet<_>>() {
-        let error_code = match session.allows(Operation::Delete, Resource::Group(&group)) {
-            false => code::GROUP_AUTHORIZATION_FAILED,
-            true => match session.door.groups.call(core::Request::Delete { group: group.clone() }).await {
-                core::Response::Delete(outcome) => error_code(&outcome),
-                _ => code::UNKNOWN_SERVER_ERROR,
-            },
+        let error_code = match ask(session, core::Request::Delete { group: group.clone() }).await {
+            Ok(core::Response::Delete(Ok(()))) => code::NONE,
+            other => failure(other),
         };
         results.push(delete_groups::Group { group_id: group, error_code });
     }

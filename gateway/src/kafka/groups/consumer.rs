@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use esker_gateway_core::groups::{self as core, Identity};
 use esker_kafka::{Uuid, bounded, code, consumer_group_describe as describe_api, consumer_group_heartbeat as api};
-use esker_metadata_core::rights::Operation;
 use esker_types::TopicId;
+use esker_types::error::ErrorInfo;
 
-use super::{duration, fresh, may_read, may_see};
-use crate::auth::Resource;
+use super::{ask, duration, failure, fresh};
+use crate::admin::groups::{self as admin, subscriber};
+use crate::kafka::errors;
 use crate::kafka::session::{Call, Session};
 
 pub async fn heartbeat(session: &Session, call: &Call, request: api::Request) -> api::Response {
@@ -17,17 +18,8 @@ pub async fn heartbeat(session: &Session, call: &Call, request: api::Request) ->
         error_message: Some(bounded(message)),
         ..Default::default()
     };
-    if !may_read(session, &request.group_id) {
-        return refused(code::GROUP_AUTHORIZATION_FAILED, "not allowed on this group");
-    }
-    let may_see_topic = |topic: &String| session.allows(Operation::Describe, Resource::Topic(topic));
-    if !request.subscribed_topic_names.iter().flatten().all(may_see_topic) {
-        return refused(code::TOPIC_AUTHORIZATION_FAILED, "not allowed to see every topic of the subscription");
-    }
     // Clients of later versions choose their ids, so that a heartbeat whose answer was lost can be sent again.
-    if call.version >= 1 && request.member_id.is_empty() {
-        return refused(code::INVALID_REQUEST, "the member id may not be empty");
-    }
+    let lacks_id = call.version >= 1 && request.member_id.is_empty();
     let Some(fresh) = fresh() else { return refused(code::COORDINATOR_NOT_AVAILABLE, "no random numbers") };
     let owned = request.topic_partitions.map(|owned| {
         let mut by_topic = core::Partitions::new();
@@ -39,6 +31,7 @@ pub async fn heartbeat(session: &Session, call: &Call, request: api::Request) ->
     let beat = core::ConsumerHeartbeat {
         group: request.group_id,
         who: Identity { member: request.member_id, instance: request.instance_id },
+        subscriber: subscriber(session.caller()),
         epoch: request.member_epoch,
         rack: request.rack_id,
         client_id: call.client_id.clone(),
@@ -50,7 +43,19 @@ pub async fn heartbeat(session: &Session, call: &Call, request: api::Request) ->
         owned,
         fresh,
     };
-    match session.door.groups.call(core::Request::ConsumerHeartbeat(beat)).await {
+    let beat = core::Request::ConsumerHeartbeat(beat);
+    let response = match lacks_id {
+        false => admin::call(session.caller(), beat).await,
+        true => match admin::authorize(session.caller(), &beat) {
+            Ok(()) => return refused(code::INVALID_REQUEST, "the member id may not be empty"),
+            Err(denied) => Err(denied),
+        },
+    };
+    let response = match response {
+        Ok(response) => response,
+        Err(denied) => return refused(errors::denied(denied.clone()), &ErrorInfo::from(denied).message),
+    };
+    match response {
         core::Response::ConsumerHeartbeat(Ok(answer)) => api::Response {
             member_id: Some(answer.member),
             member_epoch: answer.epoch,
@@ -71,30 +76,16 @@ pub async fn heartbeat(session: &Session, call: &Call, request: api::Request) ->
 pub async fn describe(session: &Session, request: describe_api::Request) -> describe_api::Response {
     let mut groups = Vec::new();
     for group in request.group_ids.into_iter().collect::<BTreeSet<_>>() {
-        let error_code = match may_see(session, &group) {
-            false => code::GROUP_AUTHORIZATION_FAILED,
-            true => match session.door.groups.call(core::Request::ConsumerDescribe { group: group.clone() }).await {
-                core::Response::ConsumerDescribe(Ok(described)) if !may_see_all(session, &described) => {
-                    code::TOPIC_AUTHORIZATION_FAILED
-                }
-                core::Response::ConsumerDescribe(Ok(described)) => {
-                    let operations =
-                        if request.include_authorized_operations { session.group_operations(&group) } else { i32::MIN };
-                    groups.push(shown(group, described, operations));
-                    continue;
-                }
-                core::Response::ConsumerDescribe(Err(error)) => error.kafka(),
-                _ => code::UNKNOWN_SERVER_ERROR,
-            },
-        };
-        groups.push(describe_api::Group { error_code, group_id: group, ..Default::default() });
+        groups.push(match ask(session, core::Request::ConsumerDescribe { group: group.clone() }).await {
+            Ok(core::Response::ConsumerDescribe(Ok(described))) => {
+                let operations =
+                    if request.include_authorized_operations { session.group_operations(&group) } else { i32::MIN };
+                shown(group, described, operations)
+            }
+            other => describe_api::Group { error_code: failure(other), group_id: group, ..Default::default() },
+        });
     }
     describe_api::Response { throttle_time_ms: 0, groups }
-}
-
-fn may_see_all(session: &Session, described: &core::ConsumerDescribed) -> bool {
-    let mut topics = described.members.iter().flat_map(|member| &member.topics);
-    topics.all(|topic| session.may(Operation::Describe, Resource::Topic(topic)))
 }
 
 fn shown(group: String, described: core::ConsumerDescribed, authorized_operations: i32) -> describe_api::Group {

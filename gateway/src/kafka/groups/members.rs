@@ -5,9 +5,10 @@ use esker_kafka::{code, find_coordinator, heartbeat, join_group, leave_group, sy
 use esker_metadata_core::rights::Operation;
 use esker_types::{ErrorCode, GatewayId};
 
-use super::{duration, error_code, fresh, may_read, may_see};
+use super::{ask, duration, error_code, failure, fresh};
 use crate::auth::Resource;
 use crate::kafka::brokers::{Broker, broker_id, brokers};
+use crate::kafka::errors;
 use crate::kafka::session::{Call, Session};
 use crate::transactions::Transactions;
 
@@ -24,8 +25,7 @@ pub async fn coordinators(
     let mut found = Vec::with_capacity(keys.len());
     for key in keys {
         let coordinator = match request.key_type {
-            GROUP if may_see(session, &key) => coordinator(session, &key).await,
-            GROUP => Err(code::GROUP_AUTHORIZATION_FAILED),
+            GROUP => coordinator(session, &key).await,
             TRANSACTION if !Transactions::are_served(session.gateway()) => Err(code::INVALID_REQUEST),
             TRANSACTION if session.allows(Operation::Describe, Resource::TransactionalId(&key)) => {
                 let gateway = session.door.transactions.coordinator_of(&key).await;
@@ -68,7 +68,7 @@ pub async fn coordinators(
 }
 
 async fn coordinator(session: &Session, group: &str) -> Result<Broker, i16> {
-    let gateway = session.door.groups.coordinator_of(group).await.map_err(ErrorCode::kafka)?;
+    let gateway = crate::admin::groups::coordinator(session.caller(), group).await.map_err(errors::refusal)?;
     broker_of(session, gateway)
 }
 
@@ -81,14 +81,11 @@ fn broker_of(session: &Session, gateway: GatewayId) -> Result<Broker, i16> {
 
 pub async fn join(session: &Session, call: &Call, request: join_group::Request) -> join_group::Response {
     let refused = |error_code, member_id| join_group::Response { error_code, member_id, ..Default::default() };
-    if !may_read(session, &request.group_id) {
-        return refused(code::GROUP_AUTHORIZATION_FAILED, request.member_id);
-    }
     let Some(fresh) = fresh() else { return refused(code::COORDINATOR_NOT_AVAILABLE, request.member_id) };
     let session_timeout = duration(request.session_timeout_ms);
     let join = core::Join {
         group: request.group_id,
-        who: Identity { member: request.member_id, instance: request.group_instance_id },
+        who: Identity { member: request.member_id.clone(), instance: request.group_instance_id },
         client_id: call.client_id.clone(),
         client_host: session.client_host(),
         session_timeout,
@@ -100,8 +97,8 @@ pub async fn join(session: &Session, call: &Call, request: join_group::Request) 
         knows_skip: call.version >= 9,
         fresh,
     };
-    match session.door.groups.call(core::Request::Join(join)).await {
-        core::Response::Join(Ok(joined)) => join_group::Response {
+    match ask(session, core::Request::Join(join)).await {
+        Ok(core::Response::Join(Ok(joined))) => join_group::Response {
             generation_id: joined.generation,
             protocol_type: Some(joined.protocol_type),
             protocol_name: Some(joined.protocol),
@@ -119,16 +116,13 @@ pub async fn join(session: &Session, call: &Call, request: join_group::Request) 
                 .collect(),
             ..Default::default()
         },
-        core::Response::Join(Err(refusal)) => refused(refusal.code.kafka(), refusal.member),
-        _ => refused(code::UNKNOWN_SERVER_ERROR, String::new()),
+        Ok(core::Response::Join(Err(refusal))) => refused(refusal.code.kafka(), refusal.member),
+        other => refused(failure(other), request.member_id),
     }
 }
 
 pub async fn sync(session: &Session, request: sync_group::Request) -> sync_group::Response {
     let refused = |error_code| sync_group::Response { error_code, ..Default::default() };
-    if !may_read(session, &request.group_id) {
-        return refused(code::GROUP_AUTHORIZATION_FAILED);
-    }
     let sync = core::SyncGroup {
         group: request.group_id,
         who: Identity { member: request.member_id, instance: request.group_instance_id },
@@ -137,39 +131,32 @@ pub async fn sync(session: &Session, request: sync_group::Request) -> sync_group
         protocol: request.protocol_name,
         assignments: request.assignments.into_iter().map(|a| (a.member_id, a.assignment)).collect(),
     };
-    match session.door.groups.call(core::Request::Sync(sync)).await {
-        core::Response::Sync(Ok(synced)) => sync_group::Response {
+    match ask(session, core::Request::Sync(sync)).await {
+        Ok(core::Response::Sync(Ok(synced))) => sync_group::Response {
             protocol_type: Some(synced.protocol_type),
             protocol_name: Some(synced.protocol),
             assignment: synced.assignment,
             ..Default::default()
         },
-        core::Response::Sync(Err(error)) => refused(error.kafka()),
-        _ => refused(code::UNKNOWN_SERVER_ERROR),
+        other => refused(failure(other)),
     }
 }
 
 pub async fn heartbeat(session: &Session, request: heartbeat::Request) -> heartbeat::Response {
-    if !may_read(session, &request.group_id) {
-        return heartbeat::Response { error_code: code::GROUP_AUTHORIZATION_FAILED, ..Default::default() };
-    }
     let beat = core::Heartbeat {
         group: request.group_id,
         who: Identity { member: request.member_id, instance: request.group_instance_id },
         generation: request.generation_id,
     };
-    let error_code = match session.door.groups.call(core::Request::Heartbeat(beat)).await {
-        core::Response::Heartbeat(outcome) => error_code(&outcome),
-        _ => code::UNKNOWN_SERVER_ERROR,
+    let error_code = match ask(session, core::Request::Heartbeat(beat)).await {
+        Ok(core::Response::Heartbeat(outcome)) => error_code(&outcome),
+        other => failure(other),
     };
     heartbeat::Response { throttle_time_ms: 0, error_code }
 }
 
 pub async fn leave(session: &Session, call: &Call, request: leave_group::Request) -> leave_group::Response {
     let refused = |error_code| leave_group::Response { error_code, ..Default::default() };
-    if !may_read(session, &request.group_id) {
-        return refused(code::GROUP_AUTHORIZATION_FAILED);
-    }
     let members: Vec<Identity> = match call.version >= 3 {
         true => {
             let named = request.members.into_iter();
@@ -178,11 +165,11 @@ pub async fn leave(session: &Session, call: &Call, request: leave_group::Request
         false => vec![Identity { member: request.member_id, instance: None }],
     };
     let leave = core::Leave { group: request.group_id, members: members.clone() };
-    match session.door.groups.call(core::Request::Leave(leave)).await {
-        core::Response::Leave(Ok(outcomes)) if call.version < 3 => {
+    match ask(session, core::Request::Leave(leave)).await {
+        Ok(core::Response::Leave(Ok(outcomes))) if call.version < 3 => {
             refused(outcomes.first().map_or(code::NONE, error_code))
         }
-        core::Response::Leave(Ok(outcomes)) => leave_group::Response {
+        Ok(core::Response::Leave(Ok(outcomes))) => leave_group::Response {
             members: members
                 .into_iter()
                 .zip(&outcomes)
@@ -194,7 +181,6 @@ pub async fn leave(session: &Session, call: &Call, request: leave_group::Request
                 .collect(),
             ..Default::default()
         },
-        core::Response::Leave(Err(error)) => refused(error.kafka()),
-        _ => refused(code::UNKNOWN_SERVER_ERROR),
+        other => refused(failure(other)),
     }
 }

@@ -1,5 +1,5 @@
 //! Group APIs: between Kafka's encodings and the coordinators' plain requests. Whatever a coordinator decides is decided
-//! there; here stand only names, versions and who may ask.
+//! there; here stand only names and versions. `crate::admin` authorizes.
 
 mod admin;
 mod consumer;
@@ -8,12 +8,12 @@ pub mod offsets;
 
 use std::time::Duration;
 
+use esker_gateway_core::groups as core;
 use esker_kafka::{Request, Response, code};
-use esker_metadata_core::rights::Operation;
 use esker_types::ErrorCode;
 
+use super::errors;
 use super::session::{Call, Session};
-use crate::auth::Resource;
 use crate::ids::random;
 
 /// Answers a request of a group API. None: it is of another.
@@ -38,12 +38,14 @@ pub async fn answer(session: &Session, call: &Call, request: Request) -> Option<
     })
 }
 
-fn may_read(session: &Session, group: &str) -> bool {
-    session.allows(Operation::Read, Resource::Group(group))
+/// The coordinator's response, or the code of a missing permission.
+async fn ask(session: &Session, request: core::Request) -> Result<core::Response, i16> {
+    crate::admin::groups::call(session.caller(), request).await.map_err(errors::denied)
 }
 
-fn may_see(session: &Session, group: &str) -> bool {
-    session.allows(Operation::Describe, Resource::Group(group))
+/// The code for a result of [`ask`] that is not the expected success.
+fn failure(result: Result<core::Response, i16>) -> i16 {
+    result.map_or_else(|code| code, |response| response.refusal().map_or(code::UNKNOWN_SERVER_ERROR, ErrorCode::kafka))
 }
 
 /// Of an outcome that says nothing else.

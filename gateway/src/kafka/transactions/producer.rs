@@ -10,9 +10,10 @@ use esker_metadata_core::rights::Operation;
 use esker_types::{ErrorCode, PartitionId, ProducerId};
 
 use super::{error_code, identity};
+use crate::admin::producers;
 use crate::auth::Resource;
 use crate::kafka::errors;
-use crate::kafka::groups::offsets::commit_known;
+use crate::kafka::groups::offsets::commit_each;
 use crate::kafka::partitions;
 use crate::kafka::session::{Call, Session};
 
@@ -25,10 +26,7 @@ async fn fresh(session: &Session) -> Result<ProducerId, i16> {
 }
 
 fn may_use(session: &Session, id: &str) -> Result<(), i16> {
-    match session.allows(Operation::Write, Resource::TransactionalId(id)) {
-        true => Ok(()),
-        false => Err(code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
-    }
+    producers::authorize_transactional(session.caller(), id).map_err(errors::denied)
 }
 
 /// Asks the coordinator. What comes late ends the connection that it came on.
@@ -83,6 +81,7 @@ fn wire_id(id: ProducerId) -> i64 {
     i64::try_from(id.0).unwrap_or(-1)
 }
 
+/// For a caller that may use the transactional id.
 async fn add(
     session: &Session,
     call: &Call,
@@ -90,7 +89,6 @@ async fn add(
     identity: Option<Identity>,
     partitions: Vec<PartitionId>,
 ) -> Result<(), i16> {
-    may_use(session, &id)?;
     let identity = identity.ok_or(code::INVALID_PRODUCER_ID_MAPPING)?;
     let join = Join { id, identity, partitions, connection: session.number };
     match ask(session, Request::Join(join)).await {
@@ -105,16 +103,18 @@ pub async fn join(
     call: &Call,
     request: add_partitions_to_txn::Request,
 ) -> add_partitions_to_txn::Response {
-    let find = |topic: &str, index| match session.allows(Operation::Write, Resource::Topic(topic)) {
-        true => partitions::record(session, topic, index).map_or(Err(code::UNKNOWN_TOPIC_OR_PARTITION), |r| Ok(r.id)),
-        false => Err(code::TOPIC_AUTHORIZATION_FAILED),
+    let authorized = may_use(session, &request.v3_and_below_transactional_id);
+    let find = |topic: &str, index| {
+        authorized?;
+        session.caller().authorize(Operation::Write, Resource::Topic(topic)).map_err(errors::denied)?;
+        partitions::record(session, topic, index).map_or(Err(code::UNKNOWN_TOPIC_OR_PARTITION), |r| Ok(r.id))
     };
     let mut found = Vec::new();
     for topic in &request.v3_and_below_topics {
         found.extend(topic.partitions.iter().map(|index| find(&topic.name, *index)));
     }
     // All join, or none.
-    let refused = found.iter().any(Result::is_err);
+    let refused = authorized.is_err() || found.iter().any(Result::is_err);
     let outcome = match refused {
         true => Err(code::OPERATION_NOT_ATTEMPTED),
         false => {
@@ -147,9 +147,8 @@ pub async fn join_group(
     request: add_offsets_to_txn::Request,
 ) -> add_offsets_to_txn::Response {
     let joined = async {
-        if !session.allows(Operation::Read, Resource::Group(&request.group_id)) {
-            return Err(code::GROUP_AUTHORIZATION_FAILED);
-        }
+        may_use(session, &request.transactional_id)?;
+        session.caller().authorize(Operation::Read, Resource::Group(&request.group_id)).map_err(errors::denied)?;
         let partition = log_of(session, &request.group_id).await?;
         let producer = identity(request.producer_id, request.producer_epoch);
         add(session, call, request.transactional_id, producer, vec![partition]).await
@@ -210,25 +209,22 @@ pub async fn commit(
             })
             .collect(),
     });
-    let refusal = may_use(session, &request.transactional_id).err();
-    let producer = identity(request.producer_id, request.producer_epoch);
-    let log = session.door.groups.partition(&request.group_id).unwrap_or(PartitionId(0));
-    let joins = call.version >= JOINS_BY_ITSELF;
-    let group = request.group_id.clone();
-    let to_request = |offsets| {
-        let Identity { producer, epoch } = producer?;
+    let producer = identity(request.producer_id, request.producer_epoch).ok_or(code::INVALID_PRODUCER_ID_MAPPING);
+    let pend = producer.map(|Identity { producer, epoch }| {
         let commit = groups::Commit {
             group: request.group_id,
             who: Member { member: request.member_id, instance: request.group_instance_id },
             generation: request.generation_id,
             knows_epochs: true,
             retention: None,
-            offsets,
+            offsets: Vec::new(),
         };
-        let enrol = Enrol { id: request.transactional_id.into(), producer, epoch, partition: log, joins };
-        Some(groups::Request::Pend(groups::Pend { commit, enrol }))
-    };
-    let answered = commit_known(session, &group, topics.collect(), refusal, to_request).await;
+        // The admin layer fills in the partition.
+        let (partition, joins) = (PartitionId(0), call.version >= JOINS_BY_ITSELF);
+        let enrol = Enrol { id: request.transactional_id.into(), producer, epoch, partition, joins };
+        groups::Request::Pend(groups::Pend { commit, enrol })
+    });
+    let answered = commit_each(session, pend, topics.collect()).await;
     let topics = answered.into_iter().map(|topic| txn_offset_commit::Topic {
         name: topic.name,
         partitions: topic

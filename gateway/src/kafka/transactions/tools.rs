@@ -45,6 +45,10 @@ pub async fn producers(session: &Session, request: describe_producers::Request) 
 
 async fn producers_of(session: &Session, topic: &str, index: i32) -> Result<Vec<KnownProducer>, ErrorInfo> {
     session.demand(Operation::Read, Resource::Topic(topic))?;
+    known_producers(session, topic, index).await
+}
+
+async fn known_producers(session: &Session, topic: &str, index: i32) -> Result<Vec<KnownProducer>, ErrorInfo> {
     let record = partitions::record(session, topic, index)?;
     let handle = partitions::owned(session, &record, Instant::now()).await?;
     let known = session.gateway().shards.look(handle.id, |core| core.producers()).await;
@@ -53,6 +57,8 @@ async fn producers_of(session: &Session, topic: &str, index: i32) -> Result<Vec<
 
 /// Only takes back: what was committed is for coordinators to say.
 pub async fn take_back(session: &Session, request: write_txn_markers::Request) -> write_txn_markers::Response {
+    let allowed =
+        session.may(Operation::ClusterAction, Resource::Cluster) || session.allows(Operation::Alter, Resource::Cluster);
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in request.markers {
         let producer = identity(marker.producer_id, marker.producer_epoch).filter(|_| !marker.transaction_result);
@@ -60,7 +66,7 @@ pub async fn take_back(session: &Session, request: write_txn_markers::Request) -
         for topic in marker.topics {
             let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
             for partition_index in topic.partition_indexes {
-                if !session.allows(Operation::Alter, Resource::Cluster) {
+                if !allowed {
                     let error_code = code::CLUSTER_AUTHORIZATION_FAILED;
                     partitions.push(write_txn_markers::Partition { partition_index, error_code });
                     continue;
@@ -81,7 +87,7 @@ pub async fn take_back(session: &Session, request: write_txn_markers::Request) -
 }
 
 async fn take_back_one(session: &Session, topic: &str, index: i32, producer: Identity) -> Result<(), ErrorInfo> {
-    let known = producers_of(session, topic, index).await?;
+    let known = known_producers(session, topic, index).await?;
     let open = known.into_iter().find(|known| known.id == producer.producer && known.open.is_some());
     match open {
         None => Ok(()),
@@ -90,7 +96,10 @@ async fn take_back_one(session: &Session, topic: &str, index: i32, producer: Ide
         }
         Some(_) => {
             let partition = partitions::record(session, topic, index)?.id;
-            session.door.transactions.take_back(partition, producer).await
+            let aborted = session.door.transactions.take_back(partition, producer).await;
+            let what = format!("abort the transaction of producer {} in {topic}/{index}", producer.producer.0);
+            session.caller().audit_outcome(what, &aborted);
+            aborted
         }
     }
 }

@@ -10,7 +10,7 @@ pub struct Done {
     pub revision: u64,
 }
 
-/// `CALL_CREATE_TOPIC`.
+/// `CALL_CREATE_TOPIC`, and `CALL_VALIDATE_CREATE_TOPIC`, which runs the same checks and creates nothing.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CreateTopic {
     #[prost(string, tag = "1")]
@@ -46,7 +46,8 @@ pub struct DeleteTopic {
     pub topic_id: Vec<u8>,
 }
 
-/// `CALL_ALTER_TOPIC`: all of it happens, or nothing. Answered by [`Done`].
+/// `CALL_ALTER_TOPIC`: all of it happens, or nothing. Answered by [`Done`]. `CALL_VALIDATE_ALTER_TOPIC` runs the same
+/// checks and changes nothing.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct AlterTopic {
     #[prost(string, tag = "1")]

@@ -152,6 +152,21 @@ pub struct ResetOffsets {
     pub offsets: Vec<CommittedOffset>,
 }
 
+/// `CALL_DELETE_GROUP`: deletes a group that has no members, with its committed offsets. Only the coordinator responds, with
+/// [`super::Done`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[non_exhaustive]
+pub struct DeleteGroup {
+    #[prost(string, tag = "1")]
+    pub group: String,
+}
+
+impl DeleteGroup {
+    pub fn new(group: impl Into<String>) -> Self {
+        Self { group: group.into() }
+    }
+}
+
 /// `CALL_GROUP_BEAT`: a member of a group with the consumer protocol (KIP-848) joins, lives on or leaves. It says all
 /// of itself each time, so that an answer that was lost costs nothing. Only the coordinator answers.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -2,7 +2,8 @@
 
 use super::KeyValue;
 
-/// `CALL_METADATA`.
+/// `CALL_METADATA`. Also `CALL_COORDINATORS`, which accepts only [`super::GROUP_TOPIC`] and [`super::TRANSACTION_TOPIC`], returns
+/// only their leaders, and requires no ACL.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GetMetadata {
     /// Names asked for; empty = all topics.
@@ -75,7 +76,8 @@ pub struct TopicInfo {
     pub partition_count: u32,
     #[prost(message, repeated, tag = "5")]
     pub partitions: Vec<PartitionInfo>,
-    /// Effective settings, in the order of their names. Only with [`GetMetadata::topics`] given.
+    /// Effective settings, in the order of their names. Only with [`GetMetadata::topics`] given, and with the
+    /// DescribeConfigs permission on the topic. With the Write permission alone: only `max.message.bytes`.
     #[prost(message, repeated, tag = "6")]
     pub settings: Vec<KeyValue>,
     /// For a name asked for: `UnknownTopic`, `InvalidTopicName` or `NotAuthorized`; 0 = none.

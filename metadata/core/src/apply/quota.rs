@@ -4,17 +4,20 @@ use esker_types::ErrorCode;
 
 use super::{REQUEST_TIME_VERSION, TENANTS_VERSION, Tx};
 use crate::change::{Change, QuotaKey};
-use crate::command::AlterQuota;
+use crate::command::{AlterQuota, Asker};
 use crate::records::{QuotaFor, QuotaKind, QuotaRecord};
 use crate::reply::{CommandResult, Reject, Reply};
+use crate::rights::{CLUSTER_NAME, Caller, Operation, ResourceKind};
 
+/// From this `cluster.version` on a quota change requires AlterConfigs on the cluster, as in Kafka. Before, it required Alter.
+const ALTER_CONFIGS_VERSION: u32 = 8;
 const QUOTAS_MAX: usize = 10_000;
 const TEXT_MAX: usize = 255;
 
 impl Tx<'_> {
     /// A quota of which nothing is left goes.
     pub(super) fn alter_quota(&mut self, c: &AlterQuota) -> CommandResult {
-        self.may_alter_rights(c.by.as_ref(), None)?;
+        self.may_alter_quotas(c.by.as_ref())?;
         if c.values.iter().any(|value| value.kind == QuotaKind::RequestTime) {
             self.since(REQUEST_TIME_VERSION, "quotas of request time need")?;
         }
@@ -50,5 +53,20 @@ impl Tx<'_> {
             }
         }
         Ok(Reply::DONE)
+    }
+
+    fn may_alter_quotas(&self, by: Option<&Asker>) -> Result<(), Reject> {
+        let Some(by) = by.filter(|_| self.cluster().version >= ALTER_CONFIGS_VERSION) else {
+            return self.may_alter_rights(by, None);
+        };
+        let host = by.host.parse().map_err(|_| Reject::precondition(format!("{:?} is not an IP address", by.host)))?;
+        let names = [by.name.as_str()];
+        if self.state.allows(Caller::new(&names, host), Operation::AlterConfigs, ResourceKind::Cluster, CLUSTER_NAME) {
+            return Ok(());
+        }
+        Err(Reject::new(
+            ErrorCode::NotAuthorized,
+            format!("{} lacks the AlterConfigs permission on the cluster", by.name),
+        ))
     }
 }

@@ -1,29 +1,26 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use esker_types::TopicId;
 
 use super::super::out::Cx;
-use super::{ASSIGNORS, AssignMember, Consumer, range, topics, uniform};
+use super::topics::Resolved;
+use super::{ASSIGNORS, AssignMember, Consumer, range, uniform};
 
 impl Consumer {
     /// Makes the target for the present epoch.
     pub(super) fn assign(&mut self, cx: &Cx<'_>) {
         self.forget_patterns();
-        let (known, patterns) = self.known(cx.topics);
-        let ids = |names: &mut dyn Iterator<Item = &String>| -> BTreeSet<TopicId> {
-            names.filter_map(|name| known.get(name)).map(|(id, _)| *id).collect()
-        };
+        let candidates = self.candidates(cx.topics);
+        let Resolved { known, by_member, hash } = self.resolve(cx.topics, &candidates);
         let members: Vec<AssignMember> = self
             .members
             .values()
-            .map(|member| {
-                let matched = patterns.get(&member.regex).into_iter().flatten();
-                AssignMember {
-                    id: member.id.clone(),
-                    order: member.instance.clone().unwrap_or_else(|| member.id.clone()),
-                    topics: ids(&mut member.topics.iter().chain(matched)),
-                    current: member.target.clone(),
-                }
+            .zip(by_member)
+            .map(|(member, topics)| AssignMember {
+                id: member.id.clone(),
+                order: member.instance.clone().unwrap_or_else(|| member.id.clone()),
+                topics,
+                current: member.target.clone(),
             })
             .collect();
         let counts: BTreeMap<TopicId, u32> = known.values().copied().collect();
@@ -39,7 +36,7 @@ impl Consumer {
                 self.dirty_members.insert(id);
             }
         }
-        self.topics_hash = topics::hash(&known);
+        (self.topics_hash, self.seen_inputs) = (hash, Some(candidates.hash));
         self.target_epoch = self.epoch;
         self.dirty = true;
     }

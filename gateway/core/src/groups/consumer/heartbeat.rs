@@ -183,6 +183,12 @@ impl Consumer {
         if let Some(regex) = &r.regex {
             member.regex.clone_from(regex);
         }
+        if member.subscriber.as_ref() != Some(&r.subscriber) {
+            member.subscriber = Some(r.subscriber.clone());
+            if !member.regex.is_empty() {
+                (self.seen_revision, self.seen_inputs) = (None, None);
+            }
+        }
         member.rebalance = r.rebalance_timeout.unwrap_or(member.rebalance);
         if r.assignor.is_some() {
             member.assignor.clone_from(&r.assignor);

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use esker_types::{ErrorCode, Time, TopicId};
 
-use super::super::api::{Identity, Partitions};
+use super::super::api::{Identity, Partitions, Subscriber};
 use super::super::record::{ClassicSideValue, MemberValue, PartitionsValue, WRITTEN};
 
 /// Partitions by topic; no topic has an empty set.
@@ -20,6 +20,8 @@ pub struct Member {
     pub topics: Vec<String>,
     /// Empty: none.
     pub regex: String,
+    /// From the last heartbeat. Not stored: None until the member has sent one to this coordinator.
+    pub subscriber: Option<Subscriber>,
     pub assignor: Option<String>,
     pub rebalance: Duration,
     pub epoch: i32,
@@ -50,6 +52,7 @@ impl Member {
             client_host: String::new(),
             topics: Vec::new(),
             regex: String::new(),
+            subscriber: None,
             assignor: None,
             rebalance: Duration::ZERO,
             epoch: 0,
@@ -115,6 +118,7 @@ impl Member {
             client_host: value.client_host,
             topics: value.topics,
             regex: value.regex,
+            subscriber: None,
             assignor: value.assignor,
             rebalance: Duration::from_millis(value.rebalance_ms),
             epoch: value.epoch,

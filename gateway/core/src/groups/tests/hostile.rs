@@ -194,6 +194,7 @@ impl Liar {
             _ => Request::ConsumerHeartbeat(ConsumerHeartbeat {
                 group,
                 who,
+                subscriber: crate::groups::Subscriber::Unrestricted,
                 epoch: self.number(),
                 rack: self.coin().then(|| self.text()),
                 client_id: self.text(),

@@ -7,7 +7,7 @@ use esker_types::{PartitionId, Time, TopicId};
 use crate::ask::Question;
 use crate::groups::{
     Commit, CommitOffset, Config, ConsumerHeartbeat, Coordinator, Fetch, Heartbeat, Identity, Join, Partitions,
-    Request, Response, SyncGroup, Times, Topics,
+    Request, Response, Subscriber, SyncGroup, Times, Topics,
 };
 use crate::machine::{Append, Effect, KeyedRecord, Tag, Ticket};
 
@@ -26,6 +26,8 @@ pub struct FakeTopics {
     pub times: Times,
     /// There is a gateway that knows no groups of both protocols.
     pub old_gateways: bool,
+    /// Principals, each with a topic that it may not describe.
+    pub denied: Vec<(&'static str, &'static str)>,
 }
 
 pub fn topic_id(name: &str) -> TopicId {
@@ -83,6 +85,17 @@ impl Topics for FakeTopics {
 
     fn each(&self, f: &mut dyn FnMut(&str, TopicId, u32)) {
         self.counts.iter().for_each(|(name, count)| f(name, topic_id(name), *count));
+    }
+
+    fn may_describe(&self, subscriber: &Subscriber, topic: &str) -> bool {
+        match subscriber {
+            Subscriber::Unrestricted => true,
+            Subscriber::Principal { name, .. } => !self.denied.iter().any(|(who, what)| who == name && *what == topic),
+        }
+    }
+
+    fn acls_hash(&self) -> u64 {
+        esker_types::checksum::chain(0, format!("{:?}", self.denied).as_bytes())
     }
 
     fn revision(&self) -> u64 {
@@ -327,6 +340,7 @@ pub fn beat(group: &str, who: Identity, epoch: i32) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         group: group.to_owned(),
         who,
+        subscriber: Subscriber::Unrestricted,
         epoch,
         rack: None,
         client_id: "c".to_owned(),

@@ -5,30 +5,22 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use esker_gateway_core::groups::{self as core, Identity};
-use esker_metadata_core::rights::Operation;
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, TopicId};
 use esker_wire::native::{AssignedTopic, CommitOffsets, Done, GroupBeat, GroupBeaten};
 
-use super::Caller;
-use super::groups::{call, refused, to_offset, unexpected};
-use crate::auth::Resource;
+use super::groups::{failed, failed_existing, to_offset, unexpected};
+use crate::admin::{Caller, groups};
 use crate::ids::random;
 
 /// How members of this door show in `esker group describe`.
 const CLIENT_ID: &str = "esker";
 
 pub async fn beat(caller: Caller<'_>, request: GroupBeat) -> Result<GroupBeaten, ErrorInfo> {
-    caller.demand(Operation::Read, Resource::Group(&request.group))?;
-    request.topics.iter().try_for_each(|topic| caller.demand(Operation::Describe, Resource::Topic(topic)))?;
-    if request.member.is_empty() {
-        return Err(ErrorInfo::new(ErrorCode::InvalidRequest, "a member chooses its id, and it may not be empty"));
-    }
-    // Makes the internal topic if there is none yet.
-    let coordinator = caller.groups.coordinator_of(&request.group).await;
-    coordinator.map_err(|code| refused(code, &format!("group {:?}", request.group)))?;
+    let has_no_id = request.member.is_empty();
     let beat = core::ConsumerHeartbeat {
         who: Identity { member: request.member, instance: None },
+        subscriber: groups::subscriber(caller),
         epoch: request.epoch,
         rack: None,
         client_id: CLIENT_ID.to_owned(),
@@ -39,14 +31,23 @@ pub async fn beat(caller: Caller<'_>, request: GroupBeat) -> Result<GroupBeaten,
         assignor: None,
         owned: Some(by_id(caller, request.held)),
         fresh: random()?,
-        group: request.group,
+        group: request.group.clone(),
     };
-    match call(caller, core::Request::ConsumerHeartbeat(beat)).await? {
+    let beat = core::Request::ConsumerHeartbeat(beat);
+    if has_no_id {
+        groups::authorize(caller, &beat)?;
+        return Err(ErrorInfo::new(ErrorCode::InvalidRequest, "a member chooses its id, and it may not be empty"));
+    }
+    let response = groups::call_or_create(caller, beat).await;
+    match response.map_err(|refusal| failed(caller, &request.group, refusal))? {
         core::Response::ConsumerHeartbeat(Ok(answer)) => Ok(GroupBeaten {
             epoch: answer.epoch,
             next_ms: u32::try_from(answer.heartbeat_interval.as_millis()).unwrap_or(u32::MAX),
             assigned: by_name(caller, answer.assignment.unwrap_or_default()),
         }),
+        core::Response::ConsumerHeartbeat(Err(refusal)) if refusal.code == ErrorCode::NotCoordinator => {
+            Err(failed(caller, &request.group, refusal.code.into()))
+        }
         core::Response::ConsumerHeartbeat(Err(refusal)) => Err(ErrorInfo::new(refusal.code, refusal.message)),
         _ => Err(unexpected()),
     }
@@ -75,12 +76,8 @@ fn by_name(caller: Caller<'_>, assigned: core::Partitions) -> Vec<AssignedTopic>
 }
 
 pub async fn commit(caller: Caller<'_>, request: CommitOffsets) -> Result<Done, ErrorInfo> {
-    caller.demand(Operation::Read, Resource::Group(&request.group))?;
-    let subject = format!("group {:?}", request.group);
-    match call(caller, core::Request::Commit(to_commit(request))).await? {
-        core::Response::Commit(outcomes) => committed(caller, outcomes, &subject),
-        _ => Err(unexpected()),
-    }
+    let group = request.group.clone();
+    committed(caller, &group, groups::call(caller, core::Request::Commit(to_commit(request))).await?)
 }
 
 pub(super) fn to_commit(request: CommitOffsets) -> core::Commit {
@@ -95,13 +92,10 @@ pub(super) fn to_commit(request: CommitOffsets) -> core::Commit {
 }
 
 /// All offsets, or none that counts.
-pub(super) fn committed(
-    caller: Caller<'_>,
-    outcomes: Vec<Result<(), ErrorCode>>,
-    subject: &str,
-) -> Result<Done, ErrorInfo> {
+pub(super) fn committed(caller: Caller<'_>, group: &str, response: core::Response) -> Result<Done, ErrorInfo> {
+    let core::Response::Commit(outcomes) = response else { return Err(unexpected()) };
     match outcomes.into_iter().find_map(Result::err) {
         None => Ok(Done { revision: caller.gateway.view.revision() }),
-        Some(code) => Err(refused(code, subject)),
+        Some(code) => Err(failed_existing(caller, group, code.into())),
     }
 }

@@ -1,19 +1,19 @@
 //! Transactional producers that come by the native door: the same coordinators as behind the other one.
 
 use esker_gateway_core::ask::Enrol;
-use esker_gateway_core::groups::{self, Pend};
+use esker_gateway_core::groups::{Pend, Request as GroupRequest};
 use esker_gateway_core::transactions::{End, Identity, Init, Request, Response};
-use esker_metadata_core::rights::Operation;
 use esker_types::error::ErrorInfo;
-use esker_types::{ErrorCode, ProducerId};
+use esker_types::{ErrorCode, PartitionId, ProducerId};
 use esker_wire::native::{CommitInTransaction, Done, EndTransaction, InitTransactions, InitializedProducer};
 
-use super::groups::{call, refused, unexpected};
-use super::{Caller, members};
-use crate::auth::Resource;
+use super::groups::{failed, unexpected};
+use super::members;
+use crate::admin::producers::check_transactional;
+use crate::admin::{Caller, groups};
 
 pub async fn init(caller: Caller<'_>, request: InitTransactions) -> Result<InitializedProducer, ErrorInfo> {
-    may_use(caller, &request.transactional_id)?;
+    check_transactional(caller, &request.transactional_id)?;
     let coordinator = caller.transactions.coordinator_of(&request.transactional_id).await;
     coordinator.map_err(|code| told(&request.transactional_id, code))?;
     let init = Init {
@@ -27,7 +27,7 @@ pub async fn init(caller: Caller<'_>, request: InitTransactions) -> Result<Initi
 }
 
 pub async fn end(caller: Caller<'_>, request: EndTransaction) -> Result<InitializedProducer, ErrorInfo> {
-    may_use(caller, &request.transactional_id)?;
+    check_transactional(caller, &request.transactional_id)?;
     let end = End {
         identity: identity(request.producer_id, request.epoch)?,
         id: request.transactional_id,
@@ -46,36 +46,16 @@ pub async fn end(caller: Caller<'_>, request: EndTransaction) -> Result<Initiali
 }
 
 pub async fn commit(caller: Caller<'_>, request: CommitInTransaction) -> Result<Done, ErrorInfo> {
-    may_use(caller, &request.transactional_id)?;
+    check_transactional(caller, &request.transactional_id)?;
     let commit =
         request.commit.ok_or_else(|| ErrorInfo::new(ErrorCode::InvalidRequest, "the request has no offsets"))?;
-    caller.demand(Operation::Read, Resource::Group(&commit.group))?;
-    let coordinator = caller.groups.coordinator_of(&commit.group).await;
-    coordinator.map_err(|code| refused(code, &format!("group {:?}", commit.group)))?;
-    // The group's offsets are in the log of its coordinator: that is the partition which joins.
-    let log = caller.groups.partition(&commit.group).map_err(|code| refused(code, &commit.group))?;
     let Identity { producer, epoch } = identity(request.producer_id, request.epoch)?;
-    let enrol = Enrol { id: request.transactional_id.into(), producer, epoch, partition: log, joins: true };
-    let subject = format!("group {:?}", commit.group);
-    let pend = Pend { commit: members::to_commit(commit), enrol };
-    match call(caller, groups::Request::Pend(pend)).await? {
-        groups::Response::Commit(outcomes) => members::committed(caller, outcomes, &subject),
-        _ => Err(unexpected()),
-    }
-}
-
-/// Refuses who may not use the id, or if there are no transactions.
-pub fn may_use(caller: Caller<'_>, id: &str) -> Result<(), ErrorInfo> {
-    let invalid = |reason: &str| Err(ErrorInfo::new(ErrorCode::InvalidRequest, reason));
-    if !caller.transactions.are_on() {
-        return invalid(
-            "the cluster has no transactions yet: run `esker cluster finalize` when all its nodes are updated",
-        );
-    }
-    if id.is_empty() {
-        return invalid("a transactional id can't be empty");
-    }
-    caller.demand(Operation::Write, Resource::TransactionalId(id))
+    // The admin layer fills in the partition.
+    let enrol = Enrol { id: request.transactional_id.into(), producer, epoch, partition: PartitionId(0), joins: true };
+    let group = commit.group.clone();
+    let response =
+        groups::call_or_create(caller, GroupRequest::Pend(Pend { commit: members::to_commit(commit), enrol })).await;
+    members::committed(caller, &group, response.map_err(|refusal| failed(caller, &group, refusal))?)
 }
 
 fn identity(producer: u64, epoch: u32) -> Result<Identity, ErrorInfo> {

@@ -1,0 +1,112 @@
+//! Metadata commands as text for the audit log. The text never contains any part of a credential.
+
+use esker_metadata_core::rights::{Acl, AclFilter, Pattern, Permission};
+use esker_metadata_core::{AlterQuota, AlterUser, CLUSTER_WIDE, Command, NodeRef, QuotaFor, Setting, State};
+use esker_types::{PartitionId, TopicId};
+
+pub enum Change {
+    /// Of users, ACLs or quotas.
+    Security(String),
+    Operation(String),
+}
+
+/// None: the command only validates.
+pub fn describe(state: &State, command: &Command) -> Option<Change> {
+    let draining = |draining| if draining { "drain" } else { "cancel the drain of" };
+    Some(Change::Operation(match command {
+        Command::CreateAcl(c) => return Some(Change::Security(rule(&c.acl))),
+        Command::DeleteAcls(c) => return Some(Change::Security(deletion(&c.filter))),
+        Command::AlterUser(c) => return Some(Change::Security(user(c))),
+        Command::AlterQuota(c) => return (!c.validate_only).then(|| Change::Security(quota(c))),
+        Command::CreateTopic(c) if c.validate_only => return None,
+        Command::AlterTopic(c) if c.validate_only => return None,
+        Command::AddPartitions(c) if c.validate_only => return None,
+        Command::AlterGroup(c) if c.validate_only => return None,
+        Command::AlterBroker(c) if c.validate_only => return None,
+        Command::CreateTopic(c) => format!("create topic {}{}", c.name, configs(&c.settings)),
+        Command::AlterTopic(c) => format!("alter topic {}{}", topic(state, c.topic), configs(&c.settings)),
+        Command::AddPartitions(c) => format!("grow topic {} to {} partitions", topic(state, c.topic), c.total),
+        Command::DeleteTopic(c) => format!("delete topic {}", topic(state, c.topic)),
+        Command::AlterGroup(c) => format!("alter group {}{}", c.name, configs(&c.settings)),
+        Command::AlterBroker(c) if c.gateway == CLUSTER_WIDE => format!("alter all gateways{}", configs(&c.settings)),
+        Command::AlterBroker(c) => {
+            format!("alter {}{}", node(state, NodeRef::Gateway(c.gateway)), configs(&c.settings))
+        }
+        Command::DrainGateway(c) => format!("{} {}", draining(c.draining), node(state, NodeRef::Gateway(c.gateway))),
+        Command::DrainBookie(c) => format!("{} {}", draining(c.draining), node(state, NodeRef::Bookie(c.bookie))),
+        Command::LoseBookie(c) => format!("declare the disk of {} lost", node(state, NodeRef::Bookie(c.bookie))),
+        Command::ForgetNode(c) => format!("forget {}", node(state, c.node)),
+        Command::FinalizeVersion(c) => format!("finalize cluster.version {}", c.version),
+        Command::DataLoss(c) => {
+            format!("declare offsets {} to {} of {} lost", c.from, c.to, partition(state, c.partition))
+        }
+        // Only the variant's name: its fields might hold a secret.
+        other => format!("{other:?}").chars().take_while(char::is_ascii_alphanumeric).collect(),
+    }))
+}
+
+fn topic(state: &State, id: TopicId) -> String {
+    state.topic(id).map_or_else(|| id.to_string(), |topic| topic.name.clone())
+}
+
+/// As `topic/index`.
+pub fn partition(state: &State, id: PartitionId) -> String {
+    state.partition(id).map_or_else(|| format!("partition {id}"), |p| format!("{}/{}", topic(state, p.topic), p.index))
+}
+
+fn node(state: &State, node: NodeRef) -> String {
+    match node {
+        NodeRef::Gateway(id) => format!("gateway {}", state.gateway(id).map_or("?", |gateway| &gateway.name)),
+        NodeRef::Bookie(id) => format!("bookie {}", state.bookie(id).map_or("?", |bookie| &bookie.name)),
+    }
+}
+
+fn configs(settings: &[Setting]) -> String {
+    let each = settings.iter().map(|s| format!(" {}={}", s.name, s.value.as_deref().unwrap_or("(default)")));
+    each.collect()
+}
+
+fn rule(acl: &Acl) -> String {
+    let permission = if acl.permission == Permission::Allow { "allow" } else { "deny" };
+    let more = if acl.pattern == Pattern::Prefixed { "*" } else { "" };
+    let Acl { principal, host, operation, resource, name, .. } = acl;
+    format!("{permission} {principal} from {host}: {operation:?} {resource:?} {name}{more}")
+}
+
+fn deletion(filter: &AclFilter) -> String {
+    let parts = [
+        filter.principal.clone(),
+        filter.host.as_ref().map(|host| format!("from {host}")),
+        filter.operation.map(|operation| format!("{operation:?}")),
+        filter.resource.map(|resource| format!("{resource:?}")),
+        filter.name.clone(),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    format!("rules deleted: {}", if parts.is_empty() { "all".to_owned() } else { parts.join(" ") })
+}
+
+fn user(c: &AlterUser) -> String {
+    let parts = [
+        c.delete.then(|| "deleted".to_owned()),
+        (!c.credentials.is_empty()).then(|| "new password".to_owned()),
+        (!c.without.is_empty()).then(|| "password taken away".to_owned()),
+        c.admin.map(|is| format!("admin {is}")),
+        c.disabled.map(|is| format!("disabled {is}")),
+        c.tenant.as_ref().map(|tenant| format!("tenant {tenant:?}")),
+        c.groups.as_ref().map(|groups| format!("groups {}", groups.names.join(","))),
+        c.log_out.then(|| "logged out".to_owned()),
+    ];
+    format!("user {}: {}", c.name, parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
+}
+
+fn quota(c: &AlterQuota) -> String {
+    let QuotaFor { user, client, address, tenant } = &c.whom;
+    let whom = [("user", user), ("client", client), ("address", address), ("tenant", tenant)];
+    let name = |name: &String| if name.is_empty() { "all others".to_owned() } else { name.clone() };
+    let whom = whom.into_iter().filter_map(|(kind, of)| Some(format!("{kind} {}", name(of.as_ref()?))));
+    let values = c.values.iter().map(|value| match value.rate {
+        Some(rate) => format!("{:?} {}", value.kind, rate.get()),
+        None => format!("{:?} none", value.kind),
+    });
+    format!("quota of {}: {}", whom.collect::<Vec<_>>().join(", "), values.collect::<Vec<_>>().join(", "))
+}
