@@ -8,7 +8,7 @@ use std::time::Duration;
 use esker_bookie_client::BookieClient;
 use esker_gateway_core::partition::Settings;
 use esker_metadata_client::{MetadataStore, NewsEvent, ProposeError, SessionKeeper, View};
-use esker_metadata_core::settings::EffectiveSettings;
+use esker_metadata_core::settings::{Compaction, EffectiveSettings};
 use esker_metadata_core::{
     CLUSTER_WIDE, Change, CleanupPolicy, Command, CompressionType, Delta, GatewayAddresses, NodeRef, OpenSession,
     RegisterGateway, Reply, State, TimestampType, VERSION_MAX,
@@ -245,7 +245,7 @@ fn partition_news(state: &State, partition: PartitionId) -> Option<PartitionNews
     Some(PartitionNews {
         revision: state.revision(),
         info,
-        settings: settings_of(&effective),
+        settings: settings_of(&effective, topic.settings.compaction()),
         rules: BatchRules {
             bytes_max: effective.max_message_bytes,
             append_time: effective.timestamp_type == TimestampType::LogAppendTime,
@@ -268,19 +268,20 @@ fn compression_of(chosen: CompressionType) -> Option<Compression> {
     }
 }
 
-fn settings_of(effective: &EffectiveSettings) -> Settings {
-    let is_compacted = effective.cleanup_policy != CleanupPolicy::Delete;
+fn settings_of(effective: &EffectiveSettings, compaction: Option<Compaction>) -> Settings {
     let bounded = |value: i64| u64::try_from(value).ok();
     let retention_bytes = bounded(effective.retention_bytes);
     let own = retention_bytes.map_or(SEGMENT_BYTES, |keep| (keep / 2).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES));
     Settings {
         quorum: effective.quorum,
         segment_bytes: effective.segment_bytes.unwrap_or(own),
-        // What is compacted has to be closed first, however little it is.
-        segment_ms: effective.segment_ms.or(is_compacted.then_some(COMPACTED_SEGMENT_MS)),
+        // Only closed segments are compacted, so a segment rolls by `max.compaction.lag.ms` at the latest.
+        segment_ms: compaction.map_or(effective.segment_ms, |wants| {
+            Some(effective.segment_ms.unwrap_or(COMPACTED_SEGMENT_MS).min(wants.max_lag_ms.unsigned_abs()))
+        }),
         retention_ms: bounded(effective.retention_ms),
         retention_bytes,
-        rolls_at_once: if is_compacted { COMPACTED_ROLLS } else { 0 },
+        rolls_at_once: if compaction.is_some() { COMPACTED_ROLLS } else { 0 },
     }
 }
 

@@ -34,7 +34,7 @@ pub use self::event::{
 };
 pub use self::loss::{LossReplay, segment_before_loss};
 pub use self::read::{Bounds, Location, SegmentPlace, locate_closed};
-pub use self::snapshot::{SnapshotPayload, transactions_before};
+pub use self::snapshot::{FinalSnapshot, SnapshotPayload, transactions_before};
 pub use crate::producers::KnownProducer;
 
 use self::active::Active;

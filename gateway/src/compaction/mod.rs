@@ -1,17 +1,21 @@
-//! Compaction of topics: `esker_cache_core::clean` says what is next, and what stays of a batch. What is in the bucket the offload
-//! compacts, a step at a time between its others; what bookies alone have is compacted here.
+//! Compaction of topics. `esker_cache_core::clean` decides what is next and what stays of a batch; [`Compactor`] does it. Passes over
+//! a partition that has a manifest run in the offload task, which alone may edit it. All other passes run in [`run`].
 //!
 //! ```text
-//!  copies    which partitions are due; a pass over one of them, from its keys to the note in metadata
-//!  rewrite   a run of segments, read from bookies, becomes one
-//!  writer    which is written by the protocol of live traffic, over connections of its own
-//!  batches, passes   what both kinds share: records and keys, and memory for those
+//!  copies    schedules the passes over partitions that are on bookies alone
+//!  driver    performs the jobs of a pass, from a source to a sink
+//!  source    reads segments from bookies or the bucket
+//!  rewrite   the sink for bookies; the one for the bucket is in `offload::clean`
+//!  writer    writes a segment by the protocol of live traffic, over connections of its own
+//!  passes    memory for the keys of passes in progress
 //! ```
 
-pub mod batches;
 mod copies;
+mod driver;
 pub mod passes;
 mod rewrite;
+mod source;
 mod writer;
 
 pub use copies::run;
+pub use driver::{Compactor, Error, Outcome, Sink};

@@ -2,13 +2,14 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use esker_cache_core::clean::{Cleaner, Due, KEY_BYTES, Keys, Pass};
+use esker_cache_core::clean::{Cleaner, Due, KEY_BYTES, Keys};
 use esker_metadata_core::settings::Compaction;
-use esker_types::{Epoch, PartitionId};
+use esker_types::{AllRules, Epoch, PartitionId};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::batches::Shared;
+/// A pass in progress. Blocks are processed on threads of their own, one at a time.
+pub type Shared = Arc<Mutex<Cleaner<AllRules>>>;
 
 /// Memory is given out in pieces of so many bytes.
 const PIECE: usize = 64 << 10;
@@ -55,8 +56,7 @@ impl Passes {
             false => (most.min(self.large), self.one_large.clone().try_acquire_owned()),
         };
         let _memory = permit.ok()?;
-        let pass = Pass::new(Keys::with_room(keys, seed()), due.from, due.tombstones_upto);
-        let cleaner = Arc::new(Mutex::new(Cleaner::new(due, wants, pass)));
+        let cleaner = Arc::new(Mutex::new(Cleaner::new(due, wants, Keys::with_room(keys, seed()))));
         self.under_way.lock().insert(partition, UnderWay { epoch, cleaner: cleaner.clone(), _memory });
         Some(cleaner)
     }

@@ -1,24 +1,21 @@
-//! Compaction of a partition's history in the bucket, a step at a time: see `esker_cache_core::clean`, which says what is next.
+//! Compaction of a partition that has a manifest, a step at a time: see [`crate::compaction`]. If the topic is no longer offloaded, the
+//! pass also covers the newer segments on bookies.
 //! Records are read and written like those of replays, and keys take no more memory than all passes together may have.
 
 mod rewrite;
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use esker_cache::{For, Scan, Start};
-use esker_cache_core::clean::{History, Job};
+use esker_cache::For;
+use esker_cache_core::clean::{History, Manifest, Scope};
 use esker_cache_core::manifest::{Edit, GRAVES_MAX, LeafEntry, Page, Replace, RootPage, root_ref};
-use esker_cache_core::object::Block;
 use esker_cache_core::steps::Event;
 use esker_metadata_core::{PartitionInfo, RootPlace};
-use esker_types::transactions::Aborted;
-use esker_types::{AllRules, PartitionId, SegmentId, WallMs};
+use esker_types::{AllRules, PartitionId, WallMs};
 use tokio::time::Instant;
 
-use self::rewrite::Rewritten;
 use super::work::{Failure, Work};
-use crate::compaction::batches::{self, Shared, payload};
+use crate::compaction::{self, Compactor, Outcome};
 
 /// A step that takes longer lets others of its partition go first.
 const STEP: Duration = Duration::from_secs(5);
@@ -42,55 +39,61 @@ impl Work {
         let (id, epoch) = (info.record.id, info.record.epoch);
         let now = self.gateway.ages.now().metadata;
         let later = |ms: i64| Some(WallMs(now.0.saturating_add(ms)));
-        // Somebody may change what the topic wants.
         let rest = |until: Option<WallMs>| {
             let until = until.into_iter().chain(later(LOOK_MS)).min();
             Ok(Some(Event::Clean { ver: root.ver, until }))
         };
-        let wants = self.gateway.view.read(|state| state.topic(info.record.topic)?.settings.compaction());
-        let Some(wants) = wants else { return rest(None) };
+        let wants = self.gateway.view.read(|state| {
+            let topic = state.topic(info.record.topic)?;
+            Some((topic.settings.compaction()?, state.effective(topic).offload))
+        });
+        let Some((wants, is_offloaded)) = wants.filter(|_| History::has_objects(&info.record)) else {
+            self.passes.over(id);
+            return rest(None);
+        };
         let top = self.bucket.reader.page(&root_ref(root), For::Scan).await?;
         let Page::Root(top) = &*top else { return Err(Failure::Other(format!("{} is no root page", root.key))) };
-        let history = History::new::<AllRules>(&info.record, self.listed(top).await?, top.cleaned.clone());
+        let manifest = Some(Manifest { entries: self.listed(top).await?, cleaned: top.cleaned.clone() });
+        let rows_upto = self.compactor.rows_upto(id).filter(|_| !is_offloaded);
+        let scope = Scope { info, manifest, rows_upto, version: self.compactor.cluster_version() };
+        let history = History::new::<AllRules>(scope, now, &wants);
         let cleaner = match self.passes.of(id, epoch) {
             Some(cleaner) => cleaner,
             None => {
                 let due = match history.due::<AllRules>(now, &wants) {
                     Ok(due) => due,
-                    Err(until) => return rest(until),
+                    Err(until) if is_offloaded => return rest(until),
+                    Err(until) => {
+                        return rest(
+                            until.into_iter().chain(later(Compactor::check_interval_ms(wants.max_lag_ms))).min(),
+                        );
+                    }
                 };
                 let Some(cleaner) = self.passes.begin(id, epoch, due, &wants) else { return rest(later(PATIENCE_MS)) };
                 cleaner
             }
         };
+        let failed = |failure: Failure| given_up(id, failure).map_or_else(|| rest(later(AGAIN_MS)), Err);
         let until = Instant::now() + STEP;
         while Instant::now() < until {
-            let job = cleaner.lock().next(&history, now);
-            match job {
-                Job::Learn(entry) => match self.learn(&cleaner, id, &entry).await {
-                    Ok(()) => cleaner.lock().learned(&entry),
-                    Err(failure) => return given_up(id, failure).map_or_else(|| rest(later(AGAIN_MS)), Err),
-                },
-                Job::Rewrite(run) if top.graveyard.len() + run.len() + GRAVES_SPARE > GRAVES_MAX => {
+            match self.compactor.step(&info.record, &cleaner, &history).await {
+                Err(error) => return failed(error.into()),
+                Ok(Outcome::Continue) => continue,
+                Ok(Outcome::Replaced) => break,
+                Ok(Outcome::Objects(run)) if top.graveyard.len() + run.segments.len() + GRAVES_SPARE > GRAVES_MAX => {
                     return rest(later(PATIENCE_MS));
                 }
-                Job::Rewrite(run) => match self.rewrite(info, &cleaner, &run).await {
-                    Ok(Rewritten::Same { tombstones }) => cleaner.lock().left(&run, tombstones),
-                    Ok(Rewritten::Written { by, tombstones }) => {
-                        cleaner.lock().written(&run, by.digest, tombstones);
-                        edit.replace = Some(Replace { first_n: run[0].n, by });
-                        return self.fold(info, Some(root.clone()), &edit).await.map(Some);
-                    }
-                    Err(failure) => return given_up(id, failure).map_or_else(|| rest(later(AGAIN_MS)), Err),
+                Ok(Outcome::Objects(run)) => match self.rewrite(info, &cleaner, &run).await {
+                    Ok(by) => edit.replace = Some(Replace { first_n: run.first().n, by }),
+                    Err(failure) => return failed(failure),
                 },
-                Job::Note(note) => {
+                Ok(Outcome::Finished(note)) => {
                     self.passes.over(id);
-                    self.gateway.tail.trim(id, note.upto);
                     self.gateway.metrics.compactions.inc();
                     edit.cleaned = Some(history.noted(note, &wants));
-                    return self.fold(info, Some(root.clone()), &edit).await.map(Some);
                 }
             }
+            return self.fold(info, Some(root.clone()), &edit).await.map(Some);
         }
         Ok(None)
     }
@@ -108,24 +111,14 @@ impl Work {
         }
         Ok(found)
     }
+}
 
-    async fn learn(&self, cleaner: &Shared, partition: PartitionId, entry: &LeafEntry) -> Result<(), Failure> {
-        let mut scan = self.scan(partition, std::slice::from_ref(entry));
-        while let Some(block) = scan.next().await? {
-            let (cleaner, aborted) = (cleaner.clone(), aborted_in(&scan));
-            self.gateway.metrics.compaction_read_bytes.inc_by(block.raw.len() as u64);
-            let is_full = self.gateway.pace.blocking(move || batches::learn(&cleaner, payloads(&block), &aborted));
-            if is_full.await.map_err(Failure::Other)? {
-                break;
-            }
+impl From<compaction::Error> for Failure {
+    fn from(error: compaction::Error) -> Self {
+        match error {
+            compaction::Error::Store(error) => error.into(),
+            compaction::Error::Other(reason) => Self::Other(reason),
         }
-        Ok(())
-    }
-
-    fn scan(&self, partition: PartitionId, entries: &[LeafEntry]) -> Scan {
-        let mut scan = self.bucket.reader.scan(Start::Begin, For::Scan);
-        entries.iter().for_each(|entry| scan.feed(SegmentId { partition, n: entry.n }, entry.place.clone()));
-        scan
     }
 }
 
@@ -134,20 +127,8 @@ fn given_up(partition: PartitionId, failure: Failure) -> Option<Failure> {
     match failure {
         Failure::Store(_) => Some(failure),
         Failure::Other(reason) => {
-            tracing::warn!(%partition, reason, "a partition can't be compacted now; it is tried again in a minute");
+            tracing::warn!(%partition, reason, "compaction of a partition failed; retrying within a minute");
             None
         }
     }
-}
-
-/// Transactions that were taken back in the segment of the block that came last.
-fn aborted_in(scan: &Scan) -> Vec<Aborted> {
-    scan.footer().map_or_else(Vec::new, |footer| footer.aborted.clone())
-}
-
-fn payloads(block: &Block) -> impl Iterator<Item = Result<Bytes, String>> {
-    block.entries().filter_map(|entry| match entry {
-        Ok(entry) => payload(&entry).map(Ok),
-        Err(error) => Some(Err(error.to_string())),
-    })
 }

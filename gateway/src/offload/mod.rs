@@ -33,6 +33,7 @@ use tokio_util::task::TaskTracker;
 pub use sweep::{Swept, sweep_page};
 
 pub use crate::bucket::Bucket;
+use crate::compaction::Compactor;
 use crate::compaction::passes::Passes;
 pub use crate::config::ObjectsConfig;
 use crate::gateway::Gateway;
@@ -97,7 +98,14 @@ struct Driver {
 }
 
 /// Runs until `cancel`.
-pub async fn run(gateway: Arc<Gateway>, bucket: Bucket, passes: Passes, tasks: TaskTracker, cancel: CancellationToken) {
+pub async fn run(
+    gateway: Arc<Gateway>,
+    bucket: Bucket,
+    compactor: Arc<Compactor>,
+    passes: Passes,
+    tasks: TaskTracker,
+    cancel: CancellationToken,
+) {
     let incarnation = gateway.incarnation();
     let places = Arc::new(Semaphore::new(gateway.config.objects.concurrency as usize));
     let grace = gateway.config.objects.grave_grace.0;
@@ -107,6 +115,7 @@ pub async fn run(gateway: Arc<Gateway>, bucket: Bucket, passes: Passes, tasks: T
         bucket: bucket.clone(),
         names: AtomicU64::new(1),
         incarnation,
+        compactor,
         passes,
     });
     let mut driver = Driver {
@@ -256,6 +265,11 @@ impl Driver {
         progress.waits = None;
         if tier.epoch() != info.record.epoch {
             tier = Tier::new(info.record.epoch);
+        }
+        let inputs =
+            policy.compacted.then(|| gateway.view.read(|state| survey::compaction_inputs(state, &info.record)));
+        if std::mem::replace(&mut progress.compaction_inputs, inputs) != inputs {
+            tier.recheck_compaction();
         }
         match tier.next(gateway.ages.now(), &info, &policy) {
             Some(step) => {

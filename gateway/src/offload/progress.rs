@@ -7,6 +7,7 @@ use esker_types::AllRules;
 use tokio::time::Instant;
 
 use super::RETRY_MIN;
+use super::survey::CompactionInputs;
 
 /// What is remembered of a partition with history.
 pub(super) struct Progress {
@@ -20,11 +21,21 @@ pub(super) struct Progress {
     pub waits: Option<Waiting>,
     /// Its last step failed by itself: its segment must not keep others from the bucket.
     pub alone: bool,
+    /// As of the last look. None: the topic is not compacted.
+    pub compaction_inputs: Option<CompactionInputs>,
 }
 
 impl Progress {
     pub fn new(tier: Tier<AllRules>, now: Instant) -> Self {
-        Self { tier: Some(tier), failures: 0, not_before: now, idle_with: None, waits: None, alone: false }
+        Self {
+            tier: Some(tier),
+            failures: 0,
+            not_before: now,
+            idle_with: None,
+            waits: None,
+            alone: false,
+            compaction_inputs: None,
+        }
     }
 
     /// Nothing is to be done until the record changes, or for so long.

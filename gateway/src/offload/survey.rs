@@ -1,6 +1,7 @@
 //! What metadata says of the history of this gateway's partitions.
 
 use esker_cache_core::steps::Policy;
+use esker_metadata_core::settings::Compaction;
 use esker_metadata_core::{CleanupPolicy, PartitionInfo, PartitionRecord, State};
 use esker_types::{Interval, Offset, PartitionId, SessionId};
 
@@ -59,6 +60,20 @@ pub(super) fn of(
         copied_revision,
     };
     Some((info, policy))
+}
+
+/// What decides, besides the manifest, when a pass of compaction is due.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct CompactionInputs {
+    /// The topic's configuration, and whether it is offloaded.
+    topic: Option<(Option<Compaction>, bool)>,
+    newest: Option<u64>,
+    copies_from: u64,
+}
+
+pub(super) fn compaction_inputs(state: &State, record: &PartitionRecord) -> CompactionInputs {
+    let topic = state.topic(record.topic).map(|topic| (topic.settings.compaction(), state.effective(topic).offload));
+    CompactionInputs { topic, newest: record.last.as_ref().map(|last| last.n), copies_from: record.copies_from }
 }
 
 /// Counts what waits to go to the bucket, in bytes.

@@ -15,6 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Bucket;
 use super::copy::Source;
+use crate::compaction::Compactor;
 use crate::compaction::passes::Passes;
 use crate::gateway::Gateway;
 use crate::read::aborted_of;
@@ -63,6 +64,7 @@ pub(super) struct Work {
     /// Names given out by this process.
     pub names: AtomicU64,
     pub incarnation: u8,
+    pub compactor: Arc<Compactor>,
     pub passes: Passes,
 }
 

@@ -206,10 +206,11 @@ impl Parts {
         let memory = gateway.config.objects.clean_memory.as_usize();
         let on_bookies = if gateway.bucket.is_some() { memory / 8 } else { memory };
         let passes = Passes::new(on_bookies);
-        tasks.spawn(compaction::run(gateway.clone(), network, passes, cancel.clone()));
+        let compactor = Arc::new(compaction::Compactor::new(gateway.clone(), &network, cancel.clone()));
+        tasks.spawn(compaction::run(compactor.clone(), passes, cancel.clone()));
         if let Some(bucket) = gateway.bucket.clone() {
             let passes = Passes::new(memory - on_bookies);
-            tasks.spawn(offload::run(gateway, bucket, passes, tasks.clone(), cancel));
+            tasks.spawn(offload::run(gateway, bucket, compactor, passes, tasks.clone(), cancel));
         }
         questions
     }

@@ -20,7 +20,7 @@ const SMALL: [(&str, &str); 4] = [
     ("delete.retention.ms", "100"),
 ];
 
-async fn start(world: &mut World, name: &str, has_bucket: bool) {
+pub async fn start(world: &mut World, name: &str, has_bucket: bool) {
     let url = if has_bucket { format!("file://{}", world.path("bucket").display()) } else { String::new() };
     let change = |config: &mut esker_gateway::Config| {
         config.objects.url = url;

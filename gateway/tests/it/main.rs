@@ -5,6 +5,7 @@ mod audit;
 mod bookie;
 mod byte_quotas;
 mod compaction;
+mod compaction_deadline;
 mod consumers;
 mod force_close;
 mod groups;

@@ -388,6 +388,20 @@ crate::messages! {
         3 cleaned: Vec<Cleaned> = [message, repeated],
     }
 
+    /// Points the row of a folded segment at the object that compaction made of it, and releases its replicas on bookies. The
+    /// manifest is updated afterwards, so a row never names an object that waits for deletion.
+    pub struct ReplaceObject {
+        1 partition: PartitionId = [uint64],
+        2 epoch: Epoch = [uint32],
+        3 of: Replaced = [message, required],
+        /// Last entry of the new object, inclusive.
+        4 last: EntryId = [uint64],
+        5 digest: u64 = [fixed64],
+        6 bytes: u64 = [uint64],
+        7 max_ts: i64 = [int64],
+        8 place: ObjectPlace = [message, required],
+    }
+
     /// A closed segment is safe in the bucket: written, read back and found whole (R12). The loser of two attempts is
     /// refused; its object is left to the sweep.
     pub struct OffloadCommit {
@@ -479,6 +493,7 @@ crate::union! {
         /// Shared, for it is larger than all others, and those are many.
         46 Rewrite(Arc<Rewrite>),
         47 NoteCleaned(NoteCleaned),
+        48 ReplaceObject(ReplaceObject),
         50 OffloadCommit(OffloadCommit),
         51 SetRoot(SetRoot),
         52 Pin(Pin),
@@ -558,6 +573,7 @@ impl Command {
             Self::AddCopy(_) => "add-copy",
             Self::Rewrite(_) => "rewrite",
             Self::NoteCleaned(_) => "note-cleaned",
+            Self::ReplaceObject(_) => "replace-object",
             Self::OffloadCommit(_) => "offload-commit",
             Self::SetRoot(_) => "set-root",
             Self::Pin(_) => "pin",

@@ -28,7 +28,7 @@ pub mod settings;
 mod snapshot;
 mod state;
 
-pub use apply::{Applied, PARTITIONS_PER_TOPIC_MAX, TOPIC_NAME_MAX, VERSION_MAX, is_reserved};
+pub use apply::{Applied, COMPACT_NEWEST_VERSION, PARTITIONS_PER_TOPIC_MAX, TOPIC_NAME_MAX, VERSION_MAX, is_reserved};
 pub use change::*;
 pub use command::*;
 pub use query::*;

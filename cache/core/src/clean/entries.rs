@@ -1,6 +1,6 @@
 use std::collections::VecDeque;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use esker_types::entry::{CHAIN_START, NO_SNAPSHOT};
 use esker_types::{Entry, EntryHeader, EntryId, EntryKind, Epoch, Offset, SegmentId, checksum};
 use esker_wire::batch::Batch;
@@ -52,7 +52,7 @@ impl Rewriter {
     /// Puts the state of producers before all else, as the first of the segments that are replaced has it: it tells how transactions
     /// before it ended.
     pub fn begin(&mut self, snapshot: &[u8]) {
-        self.seal(EntryKind::Snapshot, snapshot);
+        self.seal(EntryKind::Snapshot, snapshot, NO_SNAPSHOT);
     }
 
     /// Appends a batch that lies behind those before.
@@ -71,6 +71,14 @@ impl Rewriter {
         self.fill(end_offset);
         if !self.batches.is_empty() {
             self.end();
+        }
+    }
+
+    /// Appends the chunks of a snapshot of producer state, after [`Rewriter::finish`]. The last entry points to the first chunk.
+    pub fn append_snapshot(&mut self, chunks: &[Bytes]) {
+        let first = self.entry;
+        for (at, chunk) in chunks.iter().enumerate() {
+            self.seal(EntryKind::Snapshot, chunk, if at + 1 == chunks.len() { first } else { NO_SNAPSHOT });
         }
     }
 
@@ -93,10 +101,10 @@ impl Rewriter {
 
     fn end(&mut self) {
         let payload = std::mem::take(&mut self.batches);
-        self.seal(EntryKind::Data, &payload);
+        self.seal(EntryKind::Data, &payload, NO_SNAPSHOT);
     }
 
-    fn seal(&mut self, kind: EntryKind, payload: &[u8]) {
+    fn seal(&mut self, kind: EntryKind, payload: &[u8], snap: EntryId) {
         let header = EntryHeader {
             kind,
             segment: self.segment,
@@ -105,7 +113,7 @@ impl Rewriter {
             base_offset: self.begins,
             count: u32::try_from(self.ends - self.begins).expect("it is ended long before"),
             max_ts: self.max_ts,
-            snap: NO_SNAPSHOT,
+            snap,
             len: payload.len() as u32,
             payload_crc: checksum::crc32c(payload),
             chain: 0,

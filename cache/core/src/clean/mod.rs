@@ -1,7 +1,7 @@
 //! Compaction: of the records with one key the newest stays, at its offset.
 //!
 //! ```text
-//! log start            clean_to                    end            newest closed segment, open one
+//! log start            clean_to                    end            open segment
 //!     | cleaned before    | written since            | not looked at      |
 //!     |                   |-- Map: newest offsets -->|
 //!     |-- Rewrite: objects without what was replaced |
@@ -12,11 +12,13 @@
 //! whole one ended. Memory for keys is bounded: where it is full the pass ends, and the next one goes on from there.
 
 mod entries;
+mod history;
 mod keys;
 mod pass;
 mod plan;
 
 pub use entries::Rewriter;
+pub use history::{Due, History, Manifest, Scope, Segment, Summary};
 pub use keys::{KEY_BYTES, Keys};
-pub use pass::Pass;
-pub use plan::{Cleaner, Closed, ClosedFacts, Due, History, Job};
+pub use pass::{Expiry, Kept, Pass};
+pub use plan::{Cleaner, Job, Run};

@@ -1,8 +1,9 @@
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
 use esker_types::transactions::Aborted;
-use esker_types::{Offset, Rule, Rules};
+use esker_types::{Offset, Rule, Rules, WallMs};
 use esker_wire::batch::{Batch, BatchError, DecodeLimits, Left, split};
 
 use super::keys::Keys;
@@ -17,15 +18,43 @@ pub struct Pass<R> {
     from: Offset,
     to: Offset,
     is_full: bool,
-    /// Tombstones below it have been there for long enough.
-    tombstones_upto: Offset,
+    expiry: Expiry,
     rules: PhantomData<R>,
+}
+
+/// Which tombstones and transaction markers a pass removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Expiry {
+    /// Tombstones below this offset have been kept for `delete.retention.ms`.
+    pub tombstones_upto: Offset,
+    /// Start of the newest closed segment. Its tombstones and markers stay, like those of Kafka's active segment, so that the log
+    /// ends with a record.
+    pub keep_from: Offset,
+    /// `delete.retention.ms`.
+    pub retention_ms: i64,
+    pub now: WallMs,
+    /// Whether the cluster's version allows delete horizons. Without them a marker expires like a tombstone at its offset.
+    pub sets_horizons: bool,
+}
+
+/// What a pass has kept so far, in offset order. Work on a run of segments starts from a copy, because it may be repeated.
+#[derive(Clone, Debug, Default)]
+pub struct Kept {
+    /// Tombstones and markers that a later pass will remove.
+    pub expiring: u64,
+    /// Producers with records in a transaction whose marker has not been reached.
+    transactions: BTreeSet<i64>,
 }
 
 impl<R: Rules> Pass<R> {
     /// Records below `from` replace nothing: what they replaced is gone.
-    pub fn new(keys: Keys, from: Offset, tombstones_upto: Offset) -> Self {
-        Self { keys, from, to: from, is_full: false, tombstones_upto, rules: PhantomData }
+    pub fn new(keys: Keys, from: Offset, expiry: Expiry) -> Self {
+        Self { keys, from, to: from, is_full: false, expiry, rules: PhantomData }
+    }
+
+    /// A pass can take long: delete horizons count from the start of the current job.
+    pub(super) fn set_time(&mut self, now: WallMs) {
+        self.expiry.now = now;
     }
 
     /// All keys of [from, to) are known.
@@ -65,27 +94,52 @@ impl<R: Rules> Pass<R> {
         Ok(())
     }
 
-    /// What is left of a batch. `tombstones` counts those that stay.
+    /// What is left of a batch, which follows those that `kept` has seen.
     ///
     /// # Errors
     /// It can't be read.
-    pub fn clean(&self, batch: &Batch, aborted: &[Aborted], tombstones: &mut u64) -> Result<Left, BatchError> {
-        if batch.header().is_control() {
-            // Without what it took back, nobody needs the word that it was taken back; and what is left is committed. What says
-            // something else is not ours to judge.
-            return Ok(if batch.marker().is_some() { Left::Nothing } else { Left::All });
+    pub fn clean(&self, batch: &Batch, aborted: &[Aborted], kept: &mut Kept) -> Result<Left, BatchError> {
+        let header = batch.header();
+        if header.is_control() {
+            // Control batches of other kinds are not ours to judge.
+            return if batch.marker().is_some() { self.clean_marker(batch, kept) } else { Ok(Left::All) };
         }
         if batch.is_taken_back(aborted) {
             return Ok(Left::Nothing);
         }
-        batch.retain(UNPACKED, |record| {
+        let Expiry { tombstones_upto, keep_from, .. } = self.expiry;
+        let left = batch.retain(UNPACKED, |record| {
             // Without a key it was written before the topic was compacted.
             let Some(key) = &record.key else { return false };
-            let is_tombstone = record.value.is_none();
+            let expires = record.value.is_none() && record.offset < keep_from;
             let stays = self.keys.newest(key).is_none_or(|newest| newest <= record.offset)
-                && !(is_tombstone && record.offset < self.tombstones_upto);
-            *tombstones += u64::from(stays && is_tombstone);
+                && !(expires && record.offset < tombstones_upto);
+            kept.expiring += u64::from(stays && expires);
             stays
-        })
+        })?;
+        if header.is_transactional() && left != Left::Nothing {
+            kept.transactions.insert(header.producer_id);
+        }
+        Ok(left)
+    }
+
+    /// As in Kafka, a marker stays while its transaction has a record, and for `delete.retention.ms` after that.
+    fn clean_marker(&self, batch: &Batch, kept: &mut Kept) -> Result<Left, BatchError> {
+        let Expiry { tombstones_upto, keep_from, retention_ms, now, sets_horizons } = self.expiry;
+        let header = batch.header();
+        if kept.transactions.remove(&header.producer_id) || header.base_offset >= keep_from {
+            return Ok(Left::All);
+        }
+        let latest = now.0.saturating_add(retention_ms);
+        let left = match header.delete_horizon() {
+            Some(horizon) if horizon <= now.0 => Left::Nothing,
+            Some(horizon) if horizon <= latest => Left::All,
+            // It has no horizon yet, or `delete.retention.ms` was lowered.
+            _ if sets_horizons => Left::Some(batch.with_delete_horizon(UNPACKED, latest)?),
+            _ if header.base_offset < tombstones_upto => Left::Nothing,
+            _ => Left::All,
+        };
+        kept.expiring += u64::from(left != Left::Nothing);
+        Ok(left)
     }
 }

@@ -173,6 +173,11 @@ impl<R: Rules> Tier<R> {
         self.epoch
     }
 
+    /// Ends compaction's wait: something other than the manifest has changed that decides when a pass is due.
+    pub fn recheck_compaction(&mut self) {
+        self.clean = None;
+    }
+
     pub fn on(&mut self, event: Event) {
         match event {
             Event::Written { n, place } => self.written = Some(Written { n, place, verified: false }),

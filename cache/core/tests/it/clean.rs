@@ -9,7 +9,7 @@ use esker_cache_core::clean::*;
 use esker_cache_core::manifest::*;
 use esker_cache_core::object::{Encoder, EncoderOptions, Footer, Identity, SegmentFacts, decode_block};
 use esker_metadata_core::settings::Compaction;
-use esker_metadata_core::{LastClosed, PartitionRecord};
+use esker_metadata_core::{ClosedSegment, LastClosed, PartitionInfo, PartitionRecord, VERSION_MAX};
 use esker_types::entry::{CHAIN_START, NO_SNAPSHOT};
 use esker_types::transactions::Aborted;
 use esker_types::*;
@@ -44,6 +44,7 @@ struct Reader {
 struct World<R: Rules> {
     dice: Dice,
     wall: i64,
+    wants: Compaction,
     bucket: Bucket,
     objects: BTreeMap<ObjectKey, Bytes>,
     /// By offset: key and whether it is a tombstone, of records that count in the end.
@@ -51,6 +52,8 @@ struct World<R: Rules> {
     /// Open transactions by producer, with what they wrote.
     open: BTreeMap<u64, Vec<(Offset, u8, bool)>>,
     aborted: Vec<Aborted>,
+    /// By the offset of a commit marker: the offsets of its records, and when one of them was last seen in the log.
+    commits: BTreeMap<Offset, (Vec<Offset>, i64)>,
     next_n: u64,
     next_offset: Offset,
     cleaner: Option<Cleaner<R>>,
@@ -66,11 +69,14 @@ impl<R: Rules> World<R> {
         Self {
             dice: Dice(seed),
             wall: 1_000,
+            // With the short deadline the newest segment is compacted while producers write.
+            wants: Compaction { max_lag_ms: if seed.is_multiple_of(2) { WANTS.max_lag_ms } else { 150 }, ..WANTS },
             bucket: Bucket::new(),
             objects: BTreeMap::new(),
             truth: BTreeMap::new(),
             open: BTreeMap::new(),
             aborted: Vec::new(),
+            commits: BTreeMap::new(),
             next_n: 1,
             next_offset: 0,
             cleaner: None,
@@ -107,7 +113,10 @@ impl<R: Rules> World<R> {
         let wrote = self.open.remove(&producer)?;
         let commit = self.dice.below(2) == 0;
         match commit {
-            true => self.truth.extend(wrote.iter().map(|(offset, key, dead)| (*offset, (*key, *dead)))),
+            true => {
+                self.truth.extend(wrote.iter().map(|(offset, key, dead)| (*offset, (*key, *dead))));
+                self.commits.insert(self.next_offset, (wrote.iter().map(|(offset, ..)| *offset).collect(), self.wall));
+            }
             false => {
                 let (producer, first, marker) = (ProducerId(producer), wrote[0].0, self.next_offset);
                 self.aborted.push(Aborted { producer, first, marker });
@@ -302,65 +311,94 @@ impl<R: Rules> World<R> {
         Ok(())
     }
 
+    /// Offsets of all records and markers in the log.
+    fn offsets(&self) -> BTreeSet<Offset> {
+        let entries = self.listed().0.iter().flat_map(|entry| self.read(entry).0).collect::<Vec<_>>();
+        let data = entries.iter().filter(|entry| entry.header.kind == EntryKind::Data);
+        let batches = data.flat_map(|entry| split(entry.payload(), false)).map(Result::unwrap);
+        batches
+            .flat_map(|batch| batch.records(DecodeLimits::default()).unwrap())
+            .map(|record| record.unwrap().offset)
+            .collect()
+    }
+
+    /// A commit marker outlives the last record of its transaction by `delete.retention.ms`.
+    fn markers_stay(&mut self) -> Result<(), String> {
+        let offsets = self.offsets();
+        for (marker, (records, seen)) in &mut self.commits {
+            if records.iter().any(|offset| offsets.contains(offset)) {
+                *seen = self.wall;
+            }
+            if !offsets.contains(marker) && self.wall < *seen + WANTS.tombstones_ms {
+                return Err(format!("marker {marker} was removed {} ms after its records", self.wall - *seen));
+            }
+        }
+        Ok(())
+    }
+
     /// One job of compaction. Its outcome may be lost, and so may the whole pass.
-    fn clean(&mut self) {
+    fn clean(&mut self) -> Result<(), String> {
         let (entries, cleaned) = self.listed();
-        let Some(last) = entries.last() else { return };
-        let mut record = PartitionRecord::born(PartitionId(7), TopicId([1; 16]), 0, 0);
-        let LeafEntry { n, last, end_offset, digest, .. } = *last;
-        (record.last, record.copies_from) = (Some(LastClosed { n, last, end_offset, digest }), n);
-        let history = History::new::<R>(&record, entries, cleaned);
+        let Some(newest) = entries.last() else { return Ok(()) };
+        let (info, now, wants) = (info_of(newest), WallMs(self.wall), self.wants);
+        let scope =
+            Scope { info: &info, manifest: Some(Manifest { entries, cleaned }), rows_upto: None, version: VERSION_MAX };
+        let history = History::new::<R>(scope, now, &wants);
         if self.dice.below(40) == 0 {
             self.cleaner = None;
         }
         if self.cleaner.is_none() {
-            let Ok(due) = history.due::<R>(WallMs(self.wall), &WANTS) else { return };
+            let Ok(due) = history.due::<R>(now, &wants) else { return Ok(()) };
             let keys = Keys::with_room(1 + self.dice.below(KEYS) as usize, 5);
-            self.cleaner = Some(Cleaner::new(due, &WANTS, Pass::new(keys, due.from, due.tombstones_upto)));
+            self.cleaner = Some(Cleaner::new(due, &wants, keys));
         }
         let mut cleaner = self.cleaner.take().unwrap();
-        match cleaner.next(&history, WallMs(self.wall)) {
-            Job::Learn(entry) => {
-                let (entries, footer) = self.read(&entry);
+        match cleaner.next(&history, now) {
+            Job::Learn(segment) => {
+                let (entries, footer) = self.read(segment.object().unwrap());
                 for entry in entries.iter().filter(|entry| entry.header.kind == EntryKind::Data) {
                     cleaner.pass.learn(entry.payload(), &footer.aborted).unwrap();
                 }
-                cleaner.learned(&entry);
+                cleaner.learned(&segment);
             }
             Job::Rewrite(run) => {
-                let (by, tombstones) = self.rewrite(&cleaner, &run);
-                cleaner.written(&run, by.digest, tombstones);
+                let (by, kept) = self.rewrite(&cleaner, &run);
+                cleaner.written(&run, by.digest, kept);
                 if self.dice.below(5) > 0 {
-                    let replace = Some(Replace { first_n: run[0].n, by });
+                    self.markers_stay()?;
+                    let replace = Some(Replace { first_n: run.first().n, by });
                     self.bucket.edit(&Edit { replace, ..Edit::default() });
+                    self.markers_stay()?;
                 }
             }
             Job::Note(note) => {
-                let cleaned = Some(history.noted(note, &WANTS));
+                let cleaned = Some(history.noted(note, &wants));
                 self.bucket.edit(&Edit { cleaned, ..Edit::default() });
                 self.passes += 1;
-                return;
+                return Ok(());
             }
         }
         self.cleaner = Some(cleaner);
+        Ok(())
     }
 
-    fn rewrite(&mut self, cleaner: &Cleaner<R>, run: &[LeafEntry]) -> (LeafEntry, u64) {
-        let last = run.last().unwrap();
+    fn rewrite(&mut self, cleaner: &Cleaner<R>, run: &Run) -> (LeafEntry, Kept) {
+        let objects: Vec<&LeafEntry> = run.segments.iter().filter_map(Segment::object).collect();
+        let last = objects.last().unwrap();
         let segment = SegmentId::new(7, last.n);
         let (_, footer) = self.read(last);
-        let facts = SegmentFacts { base_offset: run[0].base_offset, ..footer.facts };
+        let facts = SegmentFacts { base_offset: run.first().base_offset, ..footer.facts };
         self.attempts += 1;
         let key = ObjectKey { attempt: self.attempts, ..object_key(last.n) };
         let mut encoder = Encoder::new(Identity { cluster: CLUSTER, key }, EncoderOptions::default());
-        encoder.begin_new(facts, run[0].n).unwrap();
+        encoder.begin_new(facts, run.first().n).unwrap();
         let mut writer = Rewriter::new(segment, facts.seg_epoch, facts.base_offset);
-        let mut tombstones = 0;
-        for entry in run {
+        let mut kept = run.kept.clone();
+        for entry in objects {
             let (entries, footer) = self.read(entry);
             for entry in entries.iter().filter(|entry| entry.header.kind == EntryKind::Data) {
                 for batch in split(entry.payload(), false).map(Result::unwrap) {
-                    match cleaner.pass.clean(&batch, &footer.aborted, &mut tombstones).unwrap() {
+                    match cleaner.pass.clean(&batch, &footer.aborted, &mut kept).unwrap() {
                         Left::All => writer.push(&batch),
                         Left::Some(batch) => writer.push(&batch),
                         Left::Nothing => self.dropped += 1,
@@ -369,18 +407,23 @@ impl<R: Rules> World<R> {
             }
         }
         writer.finish(facts.end_offset);
+        if run.is_anchor {
+            writer.append_snapshot(&[Bytes::from_static(b"producer"), Bytes::from_static(b"state")]);
+        }
         while let Some(entry) = writer.take() {
             encoder.push(&entry.bytes).unwrap();
         }
         let facts = encoder.end_new().unwrap();
-        (self.stored(encoder, &facts, key), tombstones)
+        (self.stored(encoder, &facts, key), kept)
     }
 
-    /// Whoever rebuilds the cluster learns from the newest segment who has written.
+    /// A restore reads producer state from the newest segment, starting at the snapshot that its last entry points to.
     fn newest_is_whole(&self) -> Result<(), String> {
         let (entries, _) = self.listed();
         let Some(newest) = entries.last() else { return Ok(()) };
-        match self.read(newest).0[0].header.kind {
+        let (entries, _) = self.read(newest);
+        let snap = Some(entries.last().unwrap().header.snap).filter(|snap| *snap != NO_SNAPSHOT);
+        match entries[snap.unwrap_or(0) as usize].header.kind {
             EntryKind::Snapshot => Ok(()),
             _ => Err("nobody knows any more who has written".to_owned()),
         }
@@ -391,7 +434,7 @@ impl<R: Rules> World<R> {
             self.wall += self.dice.below(60) as i64;
             match self.dice.below(10) {
                 0..=1 => self.write(),
-                2..=5 => self.clean(),
+                2..=5 => self.clean()?,
                 6 if self.readers.len() < 4 => {
                     self.readers.push(Reader { began: self.wall, at: 0, table: Table::new() });
                 }
@@ -410,21 +453,56 @@ impl<R: Rules> World<R> {
     fn settle(&mut self) -> Result<(), String> {
         for _ in 0..200 {
             self.wall += WANTS.max_lag_ms / 20;
-            self.clean();
+            self.clean()?;
         }
         self.readers = vec![Reader { began: self.wall, at: 0, table: Table::new() }];
         while !self.readers.is_empty() {
             self.read_on(0)?;
         }
         let (entries, _) = self.listed();
-        let below = entries.len().saturating_sub(1);
-        let left: Vec<_> = entries[..below].iter().flat_map(|entry| self.committed(entry)).collect();
+        let left: Vec<_> = entries.iter().flat_map(|entry| self.committed(entry)).collect();
         let keys: BTreeSet<u8> = left.iter().map(|(_, key, _)| *key).collect();
-        match left.len() == keys.len() && !left.iter().any(|(.., is_tombstone)| *is_tombstone) {
-            true => Ok(()),
-            false => Err(format!("{} records of {} keys are left", left.len(), keys.len())),
+        // The newest segment keeps its tombstones and markers.
+        let (newest_from, offsets) = (entries.last().map_or(0, |newest| newest.base_offset), self.offsets());
+        let tombstones = left.iter().filter(|(offset, _, is_tombstone)| *is_tombstone && *offset < newest_from).count();
+        let is_stale = |(marker, (records, _)): &(&Offset, &(Vec<Offset>, i64))| {
+            offsets.contains(*marker) && !records.iter().any(|offset| offsets.contains(offset))
+        };
+        let aborts =
+            self.aborted.iter().filter(|aborted| aborted.marker < newest_from && offsets.contains(&aborted.marker));
+        let markers = self.commits.range(..newest_from).filter(is_stale).count() + aborts.count();
+        match (left.len() - keys.len(), tombstones, markers) {
+            (0, 0, 0) => Ok(()),
+            left => Err(format!("replaced records, tombstones and markers that are left: {left:?}")),
         }
     }
+}
+
+/// The metadata of a partition whose only row is that of its newest segment.
+pub fn info_of(newest: &LeafEntry) -> PartitionInfo {
+    let LeafEntry { n, last, base_offset, end_offset, digest, bytes, first_ts, max_ts, closed, .. } = *newest;
+    let mut record = PartitionRecord::born(PartitionId(7), TopicId([1; 16]), 0, 0);
+    (record.last, record.copies_from) = (Some(LastClosed { n, last, end_offset, digest }), n);
+    let row = ClosedSegment {
+        segment: SegmentId::new(7, n),
+        seg_epoch: Epoch(2),
+        quorum: Quorum { write: 1, ack: 1 },
+        members: Vec::new(),
+        holders: Vec::new(),
+        base_offset,
+        end_offset,
+        last,
+        digest,
+        bytes,
+        first_ts,
+        max_ts,
+        opened: closed,
+        closed,
+        ver: 0,
+        object: Some(newest.place.clone()),
+        rewritten: None,
+    };
+    PartitionInfo { record: record.into(), chain: vec![row.into()] }
 }
 
 fn life<R: Rules>(seed: u64) -> (World<R>, Result<(), String>) {

@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod clean;
+mod clean_history;
 mod create;
 mod evict;
 mod hostile;

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use esker_bookie_core::owner::{Draft, Totals};
-use esker_types::{Entry, EntryKind, Offset, Rules, SegmentPrologue};
+use esker_types::entry::NO_SNAPSHOT;
+use esker_types::{Entry, EntryId, EntryKind, Offset, Rules, SegmentPrologue};
 use prost::Message;
 
 use crate::producers::{ProducerTable, SnapshotReader, TableLimits, Transactions, transactions_of};
@@ -105,6 +106,49 @@ impl<R: Rules> Rebuild<R> {
     fn push_data(&mut self, entry: &Entry) -> Option<()> {
         // Owners write the chunks of a snapshot one behind the other, so data comes only when the table is there.
         self.table.as_mut()?.replay_entry(entry.payload()).ok()
+    }
+}
+
+/// Computes the producer state at the end of a closed segment. Compaction appends it to a segment that a new leader may have to
+/// recover from, because the state cannot be replayed from compacted batches.
+pub struct FinalSnapshot<R: Rules> {
+    limits: TableLimits,
+    /// The snapshot entries since the last entry of another kind.
+    chunks: Vec<Entry>,
+    /// The first entry of the last complete snapshot, and the state replayed from there.
+    replay: Option<(EntryId, Rebuild<R>)>,
+}
+
+impl<R: Rules> FinalSnapshot<R> {
+    pub fn new(limits: TableLimits) -> Self {
+        Self { limits, chunks: Vec::new(), replay: None }
+    }
+
+    /// Takes the next entry of the segment, starting with entry 0.
+    pub fn push(&mut self, entry: &Entry) {
+        if entry.header.kind != EntryKind::Snapshot {
+            self.chunks.clear();
+            if let Some((_, rebuild)) = &mut self.replay {
+                rebuild.push(entry);
+            }
+            return;
+        }
+        self.chunks.push(entry.clone());
+        let first = entry.header.snap;
+        if first != NO_SNAPSHOT && self.replay.as_ref().is_none_or(|(known, _)| *known != first) {
+            let mut rebuild = Rebuild::new(self.limits);
+            self.chunks.drain(..).filter(|chunk| chunk.header.entry >= first).for_each(|chunk| rebuild.push(&chunk));
+            self.replay = Some((first, rebuild));
+        }
+    }
+
+    /// Returns the payloads of the snapshot's entries. None: the segment has no snapshot, or its replay does not reach `end_offset`.
+    pub fn finish(self, end_offset: Offset) -> Option<Vec<Bytes>> {
+        let (_, mut rebuild) = self.replay?;
+        let (table, _) = rebuild.finish().filter(|(table, _)| table.committed_end() == end_offset)?;
+        // Only the recovery of an open segment uses the sums.
+        let payload = |chunk| SnapshotPayload { version: VERSION, chunk, ..SnapshotPayload::default() }.encode_to_vec();
+        Some(table.snapshot_at(end_offset).into_iter().map(|chunk| payload(chunk).into()).collect())
     }
 }
 

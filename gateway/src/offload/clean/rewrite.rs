@@ -1,113 +1,111 @@
-use esker_cache::{Class, For};
-use esker_cache_core::clean::Rewriter;
+//! Writes what is left of a run of objects into one object.
+
+use esker_cache::{Class, For, Upload};
+use esker_cache_core::clean::{Rewriter, Run, Segment};
 use esker_cache_core::manifest::LeafEntry;
-use esker_cache_core::object::{Encoder, EncoderOptions, Identity, SegmentFacts};
-use esker_metadata_core::PartitionInfo;
-use esker_types::{PartitionId, SegmentId};
+use esker_cache_core::object::{Encoder, EncoderOptions, Finished, Identity, SegmentFacts};
+use esker_metadata_core::{ObjectPlace, PartitionInfo, ReplaceObject, Replaced};
+use esker_types::{Entry, SegmentId};
 
-use super::{aborted_in, payloads};
-use crate::compaction::batches::{self, Shared};
+use crate::compaction::passes::Shared;
+use crate::compaction::{Error, Sink};
 use crate::offload::work::{Failure, Work};
+use crate::pace::Pace;
 
-/// What came of a run of segments.
-pub(super) enum Rewritten {
-    /// Nothing would change.
-    Same {
-        tombstones: u64,
-    },
-    Written {
-        by: LeafEntry,
-        tombstones: u64,
-    },
+struct ObjectSink<'a> {
+    pace: &'a Pace,
+    /// None while a blocking thread has it, and after that thread failed.
+    encoder: Option<Encoder>,
+    upload: Upload,
 }
 
 impl Work {
-    /// Writes what is left of neighbours into one object, and reads it back.
+    /// Writes the object and reads it back. Returns the entry that is to replace the run in the manifest.
     pub(super) async fn rewrite(
         &self,
         info: &PartitionInfo,
         cleaner: &Shared,
-        run: &[LeafEntry],
-    ) -> Result<Rewritten, Failure> {
-        let (first, last) = (&run[0], &run[run.len() - 1]);
-        let segment = SegmentId { partition: info.record.id, n: last.n };
-        if let [alone] = run
-            && let Some(tombstones) = self.stays(cleaner, segment.partition, alone).await?
-        {
-            return Ok(Rewritten::Same { tombstones });
-        }
+        run: &Run,
+    ) -> Result<LeafEntry, Failure> {
+        let last = run.segments.last().and_then(Segment::object).expect("the run consists of objects");
+        let (first, segment) = (run.first(), SegmentId { partition: info.record.id, n: last.n });
         let footer = self.bucket.reader.footer(segment, &last.place, For::Scan).await?;
         let facts = SegmentFacts { base_offset: first.base_offset, first_ts: first.first_ts, ..footer.facts };
         let key = self.object_name(info, segment, false);
         let mut encoder = Encoder::new(Identity { cluster: self.bucket.cluster, key }, EncoderOptions::default());
         encoder.begin_new(facts, first.n).map_err(Failure::other)?;
-        let mut writer = Rewriter::new(segment, facts.seg_epoch, facts.base_offset);
-        let mut upload = self.bucket.store.upload(&key.to_string(), Class::Offload)?;
+        let upload = self.bucket.store.upload(&key.to_string(), Class::Offload)?;
+        let mut sink = ObjectSink { pace: &self.gateway.pace, encoder: Some(encoder), upload };
         let sent = async {
-            let (mut scan, mut tombstones) = (self.scan(segment.partition, run), 0);
-            while let Some(block) = scan.next().await? {
-                let (cleaner, aborted) = (cleaner.clone(), aborted_in(&scan));
-                self.gateway.metrics.compaction_read_bytes.inc_by(block.raw.len() as u64);
-                let cleaned = self.gateway.pace.blocking(move || {
-                    batches::clean(&cleaner, payloads(&block), &aborted, &mut writer, &mut tombstones)?;
-                    encode(&mut encoder, &mut writer)?;
-                    Ok((encoder, writer, tombstones))
-                });
-                (encoder, writer, tombstones) = cleaned.await.map_err(Failure::Other)?;
-                while let Some(chunk) = encoder.take() {
-                    upload.write(chunk).await?;
-                }
-            }
-            writer.finish(facts.end_offset);
-            encode(&mut encoder, &mut writer).map_err(Failure::Other)?;
-            let facts = encoder.end_new().map_err(Failure::other)?;
-            let finished = encoder.finish();
-            while let Some(chunk) = encoder.take() {
-                upload.write(chunk).await?;
-            }
-            Ok::<_, Failure>((facts, finished, tombstones))
+            let rewriter = Rewriter::new(segment, facts.seg_epoch, facts.base_offset);
+            let kept = self.compactor.copy(&info.record, cleaner, run, rewriter, &mut sink).await?;
+            Ok::<_, Error>((kept, sink.end().await?))
         };
-        let (facts, finished, tombstones) = match sent.await {
+        let (kept, (facts, finished)) = match sent.await {
             Ok(sent) => sent,
-            Err(failure) => {
-                upload.abort().await;
-                return Err(failure);
+            Err(error) => {
+                sink.upload.abort().await;
+                return Err(error.into());
             }
         };
-        match upload.finish().await {
+        match sink.upload.finish().await {
             Err(error) if !error.kind.may_have_applied() => return Err(error.into()),
             _ => {}
         }
         let place = finished.parts[0].place(key, finished.len);
-        if !self.whole(facts, &place).await? {
-            return Err(Failure::Other(format!("object {key} is not what was written")));
-        }
+        self.check_written(facts, &place).await?;
+        self.replace_row(info, facts, &place).await?;
         self.gateway.metrics.compaction_written_bytes.inc_by(finished.len);
-        Ok(Rewritten::Written { by: LeafEntry::new(&facts, place), tombstones })
+        cleaner.lock().written(run, facts.digest, kept);
+        Ok(LeafEntry::new(&facts, place))
     }
 
-    /// The tombstones in a segment of which every record stays. None: some go.
-    async fn stays(&self, cleaner: &Shared, partition: PartitionId, entry: &LeafEntry) -> Result<Option<u64>, Failure> {
-        let (mut scan, mut tombstones) = (self.scan(partition, std::slice::from_ref(entry)), 0);
-        while let Some(block) = scan.next().await? {
-            let (cleaner, aborted) = (cleaner.clone(), aborted_in(&scan));
-            self.gateway.metrics.compaction_read_bytes.inc_by(block.raw.len() as u64);
-            let stay = self.gateway.pace.blocking(move || {
-                let stay = batches::all_stay(&cleaner, payloads(&block), &aborted, &mut tombstones)?;
-                Ok(stay.then_some(tombstones))
-            });
-            match stay.await.map_err(Failure::Other)? {
-                Some(so_far) => tombstones = so_far,
-                None => return Ok(None),
-            }
+    /// The newest closed segment also has a row, which consumers and new leaders use instead of the manifest.
+    async fn replace_row(&self, info: &PartitionInfo, facts: SegmentFacts, place: &ObjectPlace) -> Result<(), Failure> {
+        let Some(row) = info.chain.iter().find(|row| row.segment == facts.segment) else { return Ok(()) };
+        // Bookies drop their replicas only after a second read.
+        self.check_written(facts, place).await?;
+        let SegmentFacts { last, digest, bytes, max_ts, .. } = facts;
+        let (partition, epoch) = (info.record.id, info.record.epoch);
+        let of = Replaced { n: row.segment.n, digest: row.digest };
+        let command = ReplaceObject { partition, epoch, of, last, digest, bytes, max_ts, place: place.clone() };
+        Ok(self.compactor.propose(vec![command.into()]).await?)
+    }
+
+    async fn check_written(&self, facts: SegmentFacts, place: &ObjectPlace) -> Result<(), Failure> {
+        match self.whole(facts, place).await? {
+            true => Ok(()),
+            false => Err(Failure::Other(format!("object {} does not match what was written", place.key))),
         }
-        Ok(Some(tombstones))
     }
 }
 
-fn encode(encoder: &mut Encoder, writer: &mut Rewriter) -> Result<(), String> {
-    while let Some(entry) = writer.take() {
-        encoder.push(&entry.bytes).map_err(|error| error.to_string())?;
+impl Sink for ObjectSink<'_> {
+    async fn write(&mut self, entries: Vec<Entry>) -> Result<(), Error> {
+        self.encode(move |encoder| {
+            entries.iter().try_for_each(|entry| encoder.push(&entry.bytes)).map_err(|e| e.to_string())
+        })
+        .await
     }
-    Ok(())
+}
+
+impl ObjectSink<'_> {
+    async fn end(&mut self) -> Result<(SegmentFacts, Finished), Error> {
+        self.encode(|encoder| Ok((encoder.end_new().map_err(|error| error.to_string())?, encoder.finish()))).await
+    }
+
+    /// Compresses on a blocking thread, then uploads the bytes that are ready.
+    async fn encode<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&mut Encoder) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, Error> {
+        let mut encoder = self.encoder.take().expect("a sink is not used after an error");
+        let encoded = self.pace.blocking(move || work(&mut encoder).map(|result| (encoder, result)));
+        let (mut encoder, result) = encoded.await.map_err(Error::Other)?;
+        while let Some(chunk) = encoder.take() {
+            self.upload.write(chunk).await?;
+        }
+        self.encoder = Some(encoder);
+        Ok(result)
+    }
 }

@@ -98,6 +98,11 @@ impl BatchHeader {
         self.attributes & CONTROL != 0
     }
 
+    /// When compaction may remove the batch, in milliseconds (KIP-534). It is stored in place of the base timestamp.
+    pub fn delete_horizon(&self) -> Option<i64> {
+        (self.attributes & DELETE_HORIZON != 0).then_some(self.base_ts)
+    }
+
     /// The offset behind the last record, exclusive.
     pub fn end_offset(&self) -> Offset {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta)).saturating_add(1)
@@ -106,7 +111,7 @@ impl BatchHeader {
     /// The largest timestamp, also if the producer filled in only the first one. That one means nothing when the broker
     /// dated the records: the producer's clock may be ahead.
     pub fn largest_ts(&self) -> i64 {
-        match self.is_log_append_time() {
+        match self.attributes & (LOG_APPEND_TIME | DELETE_HORIZON) != 0 {
             true => self.max_ts,
             false => self.max_ts.max(self.base_ts),
         }

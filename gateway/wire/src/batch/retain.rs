@@ -9,7 +9,7 @@ use super::codec::DecodeLimits;
 use super::error::BatchError;
 use super::header::{
     AT_ATTRIBUTES, AT_BASE_TS, AT_COUNT, AT_CRC, AT_EPOCH, AT_LAST_DELTA, AT_LENGTH, AT_MAGIC, AT_MAX_TS, AT_PRODUCER,
-    AT_PRODUCER_EPOCH, AT_SEQUENCE, BATCH_HEADER_LEN, BatchHeader, LENGTH_BASE, MAGIC, NO_PRODUCER,
+    AT_PRODUCER_EPOCH, AT_SEQUENCE, BATCH_HEADER_LEN, BatchHeader, DELETE_HORIZON, LENGTH_BASE, MAGIC, NO_PRODUCER,
 };
 use super::records::Record;
 
@@ -80,6 +80,26 @@ impl Batch {
         sealed(out)
     }
 
+    /// The batch with a [delete horizon](BatchHeader::delete_horizon). Its records keep their timestamps.
+    ///
+    /// # Errors
+    /// If the records cannot be read within `limits`.
+    pub fn with_delete_horizon(&self, limits: DecodeLimits, horizon_ms: i64) -> Result<Self, BatchError> {
+        let mut body = BytesMut::new();
+        for record in self.records(limits)? {
+            let record = record?;
+            let deltas = (record.timestamp_ms.saturating_sub(horizon_ms), record.offset - self.header().base_offset);
+            put_record(&mut body, deltas, record.key.as_deref(), record.value.as_deref(), &record.headers);
+        }
+        let compression = self.header().compression()?;
+        let mut out = BytesMut::from(&self.bytes()[..BATCH_HEADER_LEN]);
+        out.extend_from_slice(&compression.compress(&body).map_err(|_| BatchError::Compress(compression))?);
+        put(&mut out, AT_ATTRIBUTES, &(self.header().attributes | DELETE_HORIZON).to_be_bytes());
+        put(&mut out, AT_BASE_TS, &horizon_ms.to_be_bytes());
+        put(&mut out, AT_MAX_TS, &self.header().largest_ts().to_be_bytes());
+        sealed(out)
+    }
+
     /// A batch without records, which uses up the offsets [from, to) and is nobody's. At most 2^31 of them.
     pub fn hole(from: Offset, to: Offset) -> Self {
         let mut out = BytesMut::zeroed(BATCH_HEADER_LEN);
@@ -122,7 +142,7 @@ fn put(out: &mut BytesMut, at: usize, value: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::{BatchBuilder, Compression, ProducerStamp};
+    use crate::batch::{BatchBuilder, Compression, Marker, ProducerStamp};
 
     /// Records 0..5 at offsets 100..105, dated 10 to 14.
     fn batch(compression: Compression) -> Batch {
@@ -163,6 +183,24 @@ mod tests {
                 panic!("one of two")
             };
             assert_eq!(offsets(&last), [103]);
+        }
+    }
+
+    #[test]
+    fn a_delete_horizon_leaves_the_records_unchanged() {
+        let limits = DecodeLimits::default();
+        let records = |batch: &Batch| batch.records(limits).expect("reads").collect::<Vec<_>>();
+        let marker = Marker { commit: true, number: 3 }.batch(1_700_000_000_000, 7, 1);
+        for mut original in Compression::ALL.map(batch).into_iter().chain([marker]) {
+            assert_eq!(original.header().delete_horizon(), None);
+            for horizon in [i64::MAX, 1_700_086_400_000, 0] {
+                let stamped = original.with_delete_horizon(limits, horizon).expect("reads");
+                assert_eq!(Batch::verify(stamped.bytes().clone()), Ok(stamped.clone()));
+                assert_eq!(stamped.header().delete_horizon(), Some(horizon));
+                assert_eq!(stamped.header().largest_ts(), original.header().largest_ts());
+                assert_eq!((records(&stamped), stamped.marker()), (records(&original), original.marker()));
+                original = stamped;
+            }
         }
     }
 

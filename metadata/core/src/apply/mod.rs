@@ -40,6 +40,8 @@ pub const VERSION_MAX: u32 = 8;
 pub(crate) const NODES_VERSION: u32 = 3;
 /// From this `cluster.version` on topics are compacted without a bucket.
 const REWRITE_VERSION: u32 = 6;
+/// From this `cluster.version` on compaction may rewrite the newest closed segment and sets delete horizons on transaction markers.
+pub const COMPACT_NEWEST_VERSION: u32 = 8;
 /// From this `cluster.version` on there are quotas of time.
 const REQUEST_TIME_VERSION: u32 = 6;
 /// From this `cluster.version` on gateways have more addresses than one for each door.
@@ -124,6 +126,7 @@ impl Tx<'_> {
             Command::AddCopy(c) => self.add_copy(c),
             Command::Rewrite(c) => self.rewrite(c),
             Command::NoteCleaned(c) => self.note_cleaned(c),
+            Command::ReplaceObject(c) => self.replace_object(c),
             Command::OffloadCommit(c) => self.offload_commit(c),
             Command::SetRoot(c) => self.set_root(c),
             Command::Pin(c) => self.pin(c),

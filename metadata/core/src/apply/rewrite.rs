@@ -1,13 +1,13 @@
-//! Compaction of what is on bookies alone: one segment takes the place of its neighbours.
+//! Compaction of segments that have rows: on bookies one segment takes the place of its neighbours, in the bucket a row gets a new object.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use esker_types::{ErrorCode, SegmentId};
+use esker_types::{ErrorCode, Quorum, SegmentId};
 
-use super::{REWRITE_VERSION, Tx};
+use super::{COMPACT_NEWEST_VERSION, REWRITE_VERSION, Tx};
 use crate::change::{Change, IntentKey, SegmentKey};
-use crate::command::{NoteCleaned, Rewrite};
+use crate::command::{NoteCleaned, ReplaceObject, Rewrite};
 use crate::records::{ClosedSegment, PASSES_MAX, PartitionRecord, Rewritten};
 use crate::reply::{CommandResult, Reject, Reply};
 
@@ -25,9 +25,11 @@ impl Tx<'_> {
         }
         let rows = self.replaced(&partition, c)?;
         let (first, last) = (&rows[0], &rows[rows.len() - 1]);
-        self.check_written(stored, last, c)?;
+        let quorum = self.rewrite_quorum(&partition, last);
+        self.check_written(stored, quorum, c)?;
         let segment = ClosedSegment {
             seg_epoch: c.epoch,
+            quorum,
             members: c.holders.clone(),
             holders: c.holders.clone(),
             base_offset: first.base_offset,
@@ -48,12 +50,58 @@ impl Tx<'_> {
         for row in &rows[..rows.len() - 1] {
             self.put(Change::SegmentGone(SegmentKey { id: row.segment }));
         }
-        self.put(Arc::new(segment));
+        self.put_compacted(partition, segment);
         Ok(Reply::DONE)
     }
 
-    /// The rows that go: neighbours without a hole, on bookies alone, and never the newest, from which new owners learn who has
-    /// written.
+    pub(super) fn replace_object(&mut self, c: &ReplaceObject) -> CommandResult {
+        self.since(COMPACT_NEWEST_VERSION, "compaction of the newest closed segment needs")?;
+        let partition = self.partition_at(c.partition, c.epoch)?;
+        let id = SegmentId { partition: c.partition, n: c.of.n };
+        let row = self.state.segment(id).filter(|row| row.object.is_some() && id.n <= partition.folded_to());
+        if row.is_some_and(|row| row.object.as_ref() == Some(&c.place)) {
+            return Ok(Reply::DONE);
+        }
+        let Some(row) = row.filter(|row| row.digest == c.of.digest) else {
+            return Err(Reject::precondition(format!("segment {id} has changed, or is not in the manifest")));
+        };
+        let key = c.place.key;
+        if key.shared || (key.partition, key.n, key.incarnation) != (id.partition, id.n, self.cluster().incarnation) {
+            return Err(Reject::new(ErrorCode::InvalidRequest, format!("object {key} cannot hold segment {id}")));
+        }
+        let segment = ClosedSegment {
+            members: Vec::new(),
+            holders: Vec::new(),
+            last: c.last,
+            digest: c.digest,
+            bytes: c.bytes,
+            max_ts: c.max_ts,
+            ver: row.ver + 1,
+            object: Some(c.place.clone()),
+            rewritten: None,
+            ..ClosedSegment::clone(row)
+        };
+        self.put_compacted(partition, segment);
+        Ok(Reply::DONE)
+    }
+
+    /// A new leader verifies the newest closed segment against the partition record, so both change together.
+    fn put_compacted(&mut self, mut partition: PartitionRecord, segment: ClosedSegment) {
+        if let Some(last) = partition.last.as_mut().filter(|last| last.n == segment.segment.n) {
+            (last.last, last.digest) = (segment.last, segment.digest);
+            self.put(Arc::new(partition));
+        }
+        self.put(Arc::new(segment));
+    }
+
+    /// The quorum of the last replaced segment, or the topic's if it has been lowered since: the bookies for the old one may be gone.
+    fn rewrite_quorum(&self, partition: &PartitionRecord, last: &ClosedSegment) -> Quorum {
+        let topic = self.state.topic(partition.topic).filter(|_| self.cluster().version >= COMPACT_NEWEST_VERSION);
+        topic.map(|topic| topic.settings.quorum).filter(|quorum| quorum.ack < last.quorum.ack).unwrap_or(last.quorum)
+    }
+
+    /// The rows that go: neighbours without a hole, on bookies alone. Before [`COMPACT_NEWEST_VERSION`] never the newest: older
+    /// gateways cannot read producer state from a rewritten segment.
     fn replaced(&self, partition: &PartitionRecord, c: &Rewrite) -> Result<Vec<Arc<ClosedSegment>>, Reject> {
         let (Some(first), Some(last)) = (c.of.first(), c.of.last()) else {
             return Err(Reject::new(ErrorCode::InvalidRequest, "a segment that takes the place of none"));
@@ -63,7 +111,8 @@ impl Tx<'_> {
         let same = rows.iter().map(|row| (row.segment.n, row.digest)).eq(c.of.iter().map(|of| (of.n, of.digest)));
         let follow = rows.windows(2).all(|pair| pair[0].end_offset == pair[1].base_offset);
         let here = rows.iter().all(|row| row.object.is_none() && row.segment.n >= partition.copies_from);
-        let newest = partition.last.as_ref().is_none_or(|newest| last.n >= newest.n);
+        let keeps_newest = self.cluster().version < COMPACT_NEWEST_VERSION;
+        let newest = partition.last.as_ref().is_none_or(|newest| keeps_newest && last.n >= newest.n);
         if !same || !follow || !here || newest {
             let reason = format!("segments {} to {} of partition {} are others now", first.n, last.n, partition.id);
             return Err(Reject::precondition(reason));
@@ -71,16 +120,16 @@ impl Tx<'_> {
         Ok(rows)
     }
 
-    fn check_written(&self, stored: SegmentId, last: &ClosedSegment, c: &Rewrite) -> Result<(), Reject> {
+    fn check_written(&self, stored: SegmentId, quorum: Quorum, c: &Rewrite) -> Result<(), Reject> {
         let holds = |holder: &&esker_types::Member| {
             self.state.member(**holder).is_some()
                 && self.state.live_intent(stored, holder.instance).is_some_and(|intent| intent.member == **holder)
         };
         let holders: BTreeSet<_> = c.holders.iter().filter(holds).map(|holder| holder.bookie).collect();
-        if holders.len() != c.holders.len() || holders.len() < usize::from(last.quorum.ack) {
+        if holders.len() != c.holders.len() || holders.len() < usize::from(quorum.ack) {
             let reason = format!(
                 "segment {stored} needs {} different holders with an intent, {:?} are named",
-                last.quorum.ack, c.holders
+                quorum.ack, c.holders
             );
             return Err(Reject::precondition(reason));
         }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use esker_types::{ErrorCode, PartitionId, Quorum, TopicId};
 
-use super::{BROKER_SETTINGS_VERSION, PARTITIONS_PER_TOPIC_MAX, TOPIC_NAME_MAX, Tx};
+use super::{BROKER_SETTINGS_VERSION, COMPACT_NEWEST_VERSION, PARTITIONS_PER_TOPIC_MAX, TOPIC_NAME_MAX, Tx};
 use crate::change::{IntentKey, PartitionKey, SegmentKey, TopicKey};
-use crate::command::{AddPartitions, AlterTopic, CreateTopic, DeleteTopic};
+use crate::command::{AddPartitions, AlterTopic, CreateTopic, DeleteTopic, Setting};
 use crate::records::{
     CleanupPolicy, ClusterRecord, CompressionType, DeletedPartition, PartitionRecord, TimestampType, TopicRecord,
     TopicSettings,
@@ -40,6 +40,7 @@ impl Tx<'_> {
         let settings = starting_settings(c, &cluster)?;
         self.takes(settings.max_message_bytes)?;
         self.cleans(&settings)?;
+        self.check_compaction_lags(&c.settings, &settings)?;
         self.check_bookies(settings.quorum)?;
         if c.validate_only {
             return Ok(Reply::Topic(TopicReply { topic: c.id, partitions: Vec::new() }));
@@ -58,6 +59,7 @@ impl Tx<'_> {
         let settings = remembered(topic.settings.with(&c.settings, cluster.quorum)?, &cluster);
         self.takes(settings.max_message_bytes)?;
         self.cleans(&settings)?;
+        self.check_compaction_lags(&c.settings, &settings)?;
         let only_quorum = TopicSettings {
             quorum: settings.quorum,
             min_insync_replicas: settings.min_insync_replicas,
@@ -143,6 +145,15 @@ impl Tx<'_> {
         match settings.cleanup_policy.0 {
             None | Some(CleanupPolicy::Delete) => Ok(()),
             Some(_) => self.since(settings::KEPT_SINCE, "cleanup.policy=compact needs"),
+        }
+    }
+
+    /// Earlier versions accepted contradicting lags. A topic that has them can still be altered in other respects.
+    fn check_compaction_lags(&self, changes: &[Setting], settings: &TopicSettings) -> Result<(), Reject> {
+        let changed = changes.iter().any(|change| change.name.ends_with(".compaction.lag.ms"));
+        match changed && self.cluster().version >= COMPACT_NEWEST_VERSION {
+            true => settings.check_compaction_lags(),
+            false => Ok(()),
         }
     }
 

@@ -2,8 +2,9 @@
 
 use std::str::FromStr;
 
-use super::{DELETE_RETENTION_MS_SHOWN, SEGMENT_BYTES_SHOWN, kept};
+use super::{DELETE_RETENTION_MS_SHOWN, SEGMENT_BYTES_SHOWN, invalid, kept};
 use crate::records::{CleanupPolicy, TopicSettings};
+use crate::reply::Reject;
 
 /// Millionths of one.
 const PPM: f64 = 1e6;
@@ -37,6 +38,17 @@ impl TopicSettings {
             tombstones_ms: self.delete_retention_ms.unwrap_or(DELETE_RETENTION_MS_SHOWN),
             segment_bytes: self.segment_bytes.unwrap_or(SEGMENT_BYTES_SHOWN),
         })
+    }
+
+    /// With a minimum lag above the maximum, compaction could never meet its deadline.
+    pub(crate) fn check_compaction_lags(&self) -> Result<(), Reject> {
+        let (min, max): (i64, i64) = (self.number("min.compaction.lag.ms"), self.number("max.compaction.lag.ms"));
+        if min <= max {
+            return Ok(());
+        }
+        Err(invalid(format!(
+            "min.compaction.lag.ms ({min}) is greater than max.compaction.lag.ms ({max}): lower the first or raise the second"
+        )))
     }
 
     fn number<T: FromStr + Default>(&self, name: &str) -> T {

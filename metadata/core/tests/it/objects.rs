@@ -24,7 +24,7 @@ pub fn place(w: &World, n: u64, attempt: u64) -> ObjectPlace {
     ObjectPlace { key, position: 60, len: 4000, footer_position: 4060, footer_len: 160, footer_crc: 1, size: 4356 }
 }
 
-fn commit(w: &World, n: u64, attempt: u64) -> OffloadCommit {
+pub fn commit(w: &World, n: u64, attempt: u64) -> OffloadCommit {
     let p = w.partition(0);
     OffloadCommit {
         partition: p.id,
@@ -36,7 +36,7 @@ fn commit(w: &World, n: u64, attempt: u64) -> OffloadCommit {
     }
 }
 
-fn root(w: &World, ver: u64, folded_to: u64) -> SetRoot {
+pub fn root(w: &World, ver: u64, folded_to: u64) -> SetRoot {
     let p = w.partition(0);
     let key = PageKey { incarnation: 0, partition: p.id, epoch: p.epoch, seq: ver };
     let root = RootPlace {

@@ -4,6 +4,7 @@ use esker_metadata_core::gc::{Verdict, verdict};
 use esker_metadata_core::*;
 use esker_types::*;
 
+use crate::objects::{commit, place, root};
 use crate::world::*;
 
 /// Segments 1 to 3 closed, with ten records each; 4 is open.
@@ -109,14 +110,97 @@ fn nothing_else_is_replaced() {
     let other = vec![Replaced { n: 1, digest: 7 }, good.of[1].clone()];
     refused(Rewrite { of: other, ..good.clone() }, "another segment than was read");
     refused(Rewrite { of: vec![good.of[0].clone(), Replaced { n: 3, digest: 0xd4 }], ..good.clone() }, "one left out");
-    let newest = rewrite(&w, &[2, 3], 1);
-    assert_eq!(w.refused(newest), ErrorCode::Precondition, "a new owner reads producers from it");
     let elsewhere = SegmentId::rewritten(p.id, Epoch(99), 1).n;
     assert_eq!(w.refused(Rewrite { stored_n: elsewhere, ..good.clone() }), ErrorCode::InvalidRequest);
     assert_eq!(w.refused(Rewrite { stored_n: 77, ..good.clone() }), ErrorCode::InvalidRequest);
     assert_eq!(w.refused(Rewrite { of: Vec::new(), ..good.clone() }), ErrorCode::InvalidRequest);
     w.assign(1);
     assert_eq!(w.refused(good), ErrorCode::FencedEpoch);
+}
+
+fn set_version(w: &mut World, version: u32) {
+    let cluster = ClusterRecord { version, ..ClusterRecord::clone(w.state.cluster().unwrap()) };
+    let rows = w.state.rows().filter(|row| !matches!(row, Change::Cluster(_))).chain([Change::Cluster(cluster.into())]);
+    w.state = State::from_rows(w.state.revision(), w.state.wall(), rows);
+}
+
+fn alter(settings: &[(&str, &str)]) -> AlterTopic {
+    let settings = settings.iter().map(|(name, value)| setting(name, value)).collect();
+    AlterTopic { topic: topic_id(1), settings, validate_only: false }
+}
+
+#[test]
+fn the_newest_segment_is_rewritten_from_version_8_on() {
+    let mut w = chain();
+    announce(&mut w, 1);
+    let newest = rewrite(&w, &[3], 1);
+    set_version(&mut w, 7);
+    assert_eq!(w.refused(newest.clone()), ErrorCode::Precondition, "older gateways cannot recover from it");
+    set_version(&mut w, 8);
+    w.ok(newest);
+    assert_eq!(w.partition(0).last, Some(LastClosed { n: 3, last: 2, end_offset: 30, digest: 0xab }));
+}
+
+#[test]
+fn a_compacted_object_replaces_the_replicas_of_a_folded_row() {
+    let mut w = chain();
+    let p = w.partition(0);
+    let (id, of) = (SegmentId { partition: p.id, n: 3 }, Replaced { n: 3, digest: 0xd4 });
+    let good = ReplaceObject {
+        partition: p.id,
+        epoch: p.epoch,
+        of,
+        last: 1,
+        digest: 0xee,
+        bytes: 90,
+        max_ts: 7,
+        place: place(&w, 3, 2),
+    };
+    for n in 1..=3 {
+        w.ok(commit(&w, n, 1));
+    }
+    assert_eq!(w.refused(good.clone()), ErrorCode::Precondition, "it is not in the manifest");
+    w.ok(root(&w, 1, 3));
+    set_version(&mut w, 7);
+    assert_eq!(w.refused(good.clone()), ErrorCode::NewerVersion);
+    set_version(&mut w, 8);
+    assert_eq!(w.refused(ReplaceObject { of: Replaced { n: 3, digest: 1 }, ..good.clone() }), ErrorCode::Precondition);
+    assert_eq!(w.refused(ReplaceObject { place: place(&w, 2, 2), ..good.clone() }), ErrorCode::InvalidRequest);
+    assert_eq!(judge(&w, 1, id), Verdict::Keep);
+    for _ in 0..2 {
+        w.ok(good.clone());
+        assert_eq!(w.state.segment(id).and_then(|row| row.object.as_ref()), Some(&good.place));
+        assert_eq!(w.partition(0).last, Some(LastClosed { n: 3, last: 1, end_offset: 30, digest: 0xee }));
+        assert_eq!(judge(&w, 1, id), Verdict::Drop);
+    }
+}
+
+#[test]
+fn a_lowered_quorum_applies_to_rewritten_segments() {
+    let mut w = chain();
+    announce(&mut w, 1);
+    let one_replica = Rewrite { holders: vec![member(1)], ..rewrite(&w, &[1, 2], 1) };
+    w.ok(alter(&[("esker.write.quorum", "1")]));
+    set_version(&mut w, 7);
+    assert_eq!(w.refused(one_replica.clone()), ErrorCode::Precondition);
+    set_version(&mut w, 8);
+    w.ok(one_replica);
+    assert_eq!(w.state.chain(w.partition(0).id).next().map(|row| row.quorum), Some(Quorum { write: 1, ack: 1 }));
+}
+
+#[test]
+fn a_minimum_lag_above_the_maximum_is_rejected() {
+    let mut w = chain();
+    let lags = [("min.compaction.lag.ms", "11"), ("max.compaction.lag.ms", "10")];
+    let create = CreateTopic { settings: alter(&lags).settings, ..topic(2, "other", 1) };
+    assert_eq!((w.refused(create), w.refused(alter(&lags))), (ErrorCode::InvalidConfig, ErrorCode::InvalidConfig));
+    w.ok(alter(&lags[1..]));
+    assert_eq!(w.refused(alter(&lags[..1])), ErrorCode::InvalidConfig);
+    set_version(&mut w, 7);
+    w.ok(alter(&lags));
+    set_version(&mut w, 8);
+    w.ok(alter(&[("retention.ms", "5")]));
+    w.ok(alter(&[("min.compaction.lag.ms", "10")]));
 }
 
 #[test]

@@ -44,11 +44,17 @@ pub(super) fn read_tail<R: Rules>(now: Time, common: &mut Common, transfer: Opti
     let Some(closed) = closed else {
         return Step::stop(common, Alarm::BadChain { segment, what: "the tail segment has no record" });
     };
-    let mut reader = ChainReader::from_snapshot(segment, closed.seg_epoch, last.last + 1, Some(last.digest));
+    // Bookies store a compacted segment under another name and digest than the bucket does, and a reader follows one chain.
+    let (segment, digest, on_bookies) = match (&closed.rewritten, &closed.object) {
+        (Some(_), Some(_)) => (segment, last.digest, false),
+        (Some(rewritten), None) => (closed.stored(), rewritten.digest, true),
+        (None, _) => (segment, last.digest, true),
+    };
+    let mut reader = ChainReader::from_snapshot(segment, closed.seg_epoch, last.last + 1, Some(digest));
     let others = closed.members.iter().filter(|member| !closed.holders.contains(member));
     // After a restore, or when all copies are gone, the object alone can tell what its producers did.
     let bucket = closed.object.is_some().then_some(Member::BUCKET);
-    reader.set_sources(closed.holders.iter().chain(others).copied().chain(bucket).collect());
+    reader.set_sources(closed.holders.iter().chain(others).filter(|_| on_bookies).copied().chain(bucket).collect());
     let mut reading = Reading {
         segment,
         digest: last.digest,
