@@ -293,6 +293,9 @@ pub struct Produce {
     /// Split each line into key and value at the first one; \t, \0, \x1f and the like mean that byte
     #[arg(long, value_name = "C", value_parser = delimiter)]
     pub key_delimiter: Option<Box<[u8]>>,
+    /// Remove a UTF-8 byte order mark and the CR of CRLF line ends. By default every byte except the newline is sent
+    #[arg(long)]
+    pub text: bool,
     /// Write to this partition only
     #[arg(long)]
     pub partition: Option<u32>,

@@ -88,7 +88,7 @@ impl Authority {
     /// The word for the cluster in the names that this authority signs.
     pub fn cluster(&self) -> Result<String> {
         let path = self.folder.join("cluster");
-        let text = fs::read_to_string(&path).with_context(|| format!("can't read {}", path.display()))?;
+        let text = esker_text::read(&path).with_context(|| format!("can't read {}", path.display()))?;
         Ok(text.trim().to_owned())
     }
 
@@ -150,7 +150,7 @@ fn validity(params: &mut CertificateParams, years: i64) {
 }
 
 fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| format!("can't read {}", path.display()))
+    esker_text::pem::read(path).with_context(|| format!("can't read {}", path.display()))
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> Result<()> {

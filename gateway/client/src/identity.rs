@@ -53,7 +53,7 @@ impl Tokens {
     pub fn in_file(path: impl Into<PathBuf>) -> Self {
         let path = path.into();
         Self::new(move || {
-            let read = std::fs::read_to_string(&path).map(|text| text.trim().to_owned());
+            let read = esker_text::read(&path).map(|text| text.trim().to_owned());
             let token = read.map_err(|error| format!("can't read a token from {}: {error}", path.display()));
             std::future::ready(token)
         })

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use esker_text::pem;
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring::cipher_suite;
@@ -55,8 +56,8 @@ pub(crate) fn config(trust: &Trust, identity: Option<&Identity>) -> Result<Arc<Q
 fn roots(trust: &Trust) -> Result<RootCertStore, Error> {
     let bad = |why: String| Error::Certificate(format!("{} {why}; {HINT}", describe(trust)));
     let pem = match trust {
-        Trust::CaFile(path) => std::fs::read(path).map_err(|e| bad(format!("can't be read: {e}")))?,
-        Trust::CaPem(pem) => pem.clone(),
+        Trust::CaFile(path) => pem::read(path).map_err(|e| bad(format!("can't be read: {e}")))?.into_bytes(),
+        Trust::CaPem(pem) => pem.strip_prefix(esker_text::UTF8_BOM).unwrap_or(pem).to_vec(),
         Trust::Insecure => Vec::new(),
     };
     let mut roots = RootCertStore::empty();
@@ -73,12 +74,8 @@ fn roots(trust: &Trust) -> Result<RootCertStore, Error> {
 /// What a client shows of itself.
 fn own(chain: &Path, key: &Path) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Error> {
     let bad = |path: &Path, why: String| Error::Config(format!("can't use {}: {why}", path.display()));
-    let certificates = CertificateDer::pem_file_iter(chain).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let certificates = certificates.map_err(|e| bad(chain, e.to_string()))?;
-    if certificates.is_empty() {
-        return Err(bad(chain, "it holds no certificate".to_owned()));
-    }
-    Ok((certificates, PrivateKeyDer::from_pem_file(key).map_err(|e| bad(key, e.to_string()))?))
+    let certificates = pem::certificates(chain).map_err(|e| bad(chain, e.to_string()))?;
+    Ok((certificates, pem::private_key(key).map_err(|e| bad(key, e.to_string()))?))
 }
 
 fn describe(trust: &Trust) -> String {

@@ -5,7 +5,6 @@ use arc_swap::ArcSwap;
 use esker_metadata_client::View;
 use esker_net::TlsConfig;
 use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
@@ -90,7 +89,7 @@ fn authorities(file: &Path) -> Result<Option<Authorities>, String> {
         return Ok(None);
     }
     let wrong = |why: String| format!("client-ca {}: {why}", file.display());
-    let found = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let found = esker_text::pem::certificates(file);
     let mut roots = RootCertStore::empty();
     for root in found.map_err(|error| wrong(error.to_string()))? {
         roots.add(root).map_err(|error| wrong(error.to_string()))?;

@@ -12,8 +12,7 @@ use quinn::{
 };
 use quinn_proto::HashedConnectionIdGenerator;
 use ring::hmac;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::PrivateKeyDer;
 
 use esker_threads::Bulk;
 use esker_wire::native::{ACK_DELAY, ALPN, PACKETS_PER_ACK};
@@ -124,7 +123,7 @@ fn pem(key: &'static str, path: &Path, reason: String) -> EndpointError {
 }
 
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, EndpointError> {
-    PrivateKeyDer::from_pem_file(path).map_err(|e| pem("key", path, e.to_string()))
+    esker_text::pem::private_key(path).map_err(|e| pem("key", path, e.to_string()))
 }
 
 fn tls_config(
@@ -132,12 +131,7 @@ fn tls_config(
     key: &Path,
     certificates: &ClientCertificates,
 ) -> Result<rustls::ServerConfig, EndpointError> {
-    let certs: Vec<CertificateDer<'static>> = CertificateDer::pem_file_iter(cert)
-        .and_then(Iterator::collect)
-        .map_err(|e| pem("cert", cert, e.to_string()))?;
-    if certs.is_empty() {
-        return Err(pem("cert", cert, "it holds no certificate".to_owned()));
-    }
+    let certs = esker_text::pem::certificates(cert).map_err(|e| pem("cert", cert, e.to_string()))?;
     let key_der = private_key(key)?;
     let provider = Arc::new(fast_first(rustls::crypto::ring::default_provider()));
     let builder = rustls::ServerConfig::builder_with_provider(provider)

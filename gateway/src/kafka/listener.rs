@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use esker_net::follow_files;
+use esker_text::pem;
 use parking_lot::Mutex;
 use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -124,13 +123,10 @@ pub async fn open(name: &str, key: &str, config: ListenerConfig) -> Result<Kafka
 }
 
 fn tls_config(config: &ListenerConfig) -> Result<rustls::ServerConfig, String> {
-    let certificates = |key: &str, path: &Path| -> Result<Vec<CertificateDer<'static>>, String> {
-        let found = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let found = found.map_err(|error| format!("{key} {}: {error}", path.display()))?;
-        if found.is_empty() { Err(format!("{key} {} holds no certificate", path.display())) } else { Ok(found) }
-    };
+    let certificates =
+        |key: &str, path: &Path| pem::certificates(path).map_err(|error| format!("{key} {}: {error}", path.display()));
     let chain = certificates("cert", &config.cert)?;
-    let key = PrivateKeyDer::from_pem_file(&config.key);
+    let key = pem::private_key(&config.key);
     let key = key.map_err(|error| format!("key {}: {error}", config.key.display()))?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = rustls::ServerConfig::builder_with_provider(provider.clone());

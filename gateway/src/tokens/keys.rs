@@ -98,7 +98,8 @@ async fn read(from: &str) -> Result<JwkSet, String> {
         true => fetch(from).await.map_err(|error| error.to_string())?,
         false => tokio::fs::read(from).await.map_err(|error| error.to_string())?,
     };
-    serde_json::from_slice(&bytes).map_err(|error| format!("it is no set of keys (JWKS): {error}"))
+    let text = esker_text::read_from(&bytes[..]).map_err(|error| error.to_string())?;
+    serde_json::from_str(&text).map_err(|error| format!("it is no set of keys (JWKS): {error}"))
 }
 
 async fn fetch(from: &str) -> Result<Vec<u8>, reqwest::Error> {

@@ -48,7 +48,7 @@ impl Profile {
 
     /// A file that can't be read is as good as none: who needs the keys is told where they were looked for.
     fn settings(&self) -> Settings {
-        let texts = self.files.each_ref().map(|file| std::fs::read_to_string(file).unwrap_or_default());
+        let texts = self.files.each_ref().map(|file| esker_text::read_lossy(file).unwrap_or_default());
         Settings(texts.iter().flat_map(|text| section(text, &self.name)).collect())
     }
 }

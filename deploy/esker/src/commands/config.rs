@@ -1,6 +1,5 @@
 //! `esker config`: check a file before it is used, and show the keys there are, or those in force at a node.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
@@ -54,8 +53,10 @@ fn unreadable(config: &impl Serialize) -> Result<Vec<String>> {
 fn look_for_files(key: &str, value: &Value, unreadable: &mut Vec<String>) {
     match value {
         Value::Table(table) => {
-            let file = |name: &str| std::fs::read(table.get(name)?.as_str()?).ok();
-            if let Some(Err(why)) = file("cert").zip(file("key")).map(|(cert, key)| pair(&cert, &key)) {
+            let file = |name: &str| esker_text::pem::read(table.get(name)?.as_str()?).ok();
+            if let Some(Err(why)) =
+                file("cert").zip(file("key")).map(|(cert, key)| pair(cert.as_bytes(), key.as_bytes()))
+            {
                 unreadable.push(format!("{key}: {why}"));
             }
             for (name, value) in table {
@@ -65,7 +66,7 @@ fn look_for_files(key: &str, value: &Value, unreadable: &mut Vec<String>) {
         }
         Value::Array(values) => values.iter().for_each(|value| look_for_files(key, value, unreadable)),
         Value::String(path) if !path.is_empty() && FILES.contains(&key.rsplit('.').next().unwrap_or(key)) => {
-            if let Err(error) = File::open(path) {
+            if let Err(error) = esker_text::pem::read(path) {
                 unreadable.push(format!("{key}: can't read {path}: {error}"));
             }
         }
@@ -75,7 +76,8 @@ fn look_for_files(key: &str, value: &Value, unreadable: &mut Vec<String>) {
 
 fn pair(cert: &[u8], key: &[u8]) -> Result<(), String> {
     let cert = CertificateDer::from_pem_slice(cert).map_err(|_| "`cert` holds no certificate in PEM")?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| "`key` holds no private key in PEM")?;
+    let key =
+        PrivateKeyDer::from_pem_slice(key).map_err(|_| "`key` holds no private key in PEM, or an encrypted one")?;
     match CertifiedKey::from_der(vec![cert], key, &rustls::crypto::ring::default_provider()) {
         Ok(_) => Ok(()),
         Err(rustls::Error::InconsistentKeys(_)) => Err("`key` is not the key of `cert`".to_owned()),

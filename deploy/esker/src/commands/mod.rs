@@ -15,6 +15,7 @@ mod force_close;
 pub mod group;
 pub mod health;
 pub mod help;
+mod input;
 pub mod nodes;
 pub mod object;
 pub mod partition;

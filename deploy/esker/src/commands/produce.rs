@@ -7,12 +7,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use bytes::Bytes;
-use esker_client::{Compression, Delivery, Producer, ProducerConfig, Record};
+use esker_client::{Compression, Delivery, Producer, ProducerConfig};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 
+use super::input::Input;
 use super::{connect, lines};
 use crate::args::{Acks, Codec, Produce};
 
@@ -91,6 +91,7 @@ async fn send_all(
     let bar = progress(size);
     let mut pace = args.rate.map(Pace::new).transpose()?;
     let mut groups = lines::read(input);
+    let mut records = Input::new(args.key_delimiter.as_deref(), args.text);
     let mut outstanding: VecDeque<(Delivery, u64)> = VecDeque::new();
     while let Some(group) = groups.recv().await {
         for line in group? {
@@ -98,7 +99,7 @@ async fn send_all(
                 pace.next().await;
             }
             let bytes = line.len() as u64;
-            let record = record(line, args.key_delimiter.as_deref());
+            let record = records.record(line, |warning| bar.suspend(|| eprintln!("warning: {warning}")))?;
             match producer.send(&args.topic, args.partition, record).await {
                 Ok(delivery) => outstanding.push_back((delivery, bytes)),
                 Err(error) => {
@@ -144,14 +145,6 @@ async fn settle(
 
 fn failed_at(report: &Report) -> String {
     format!("record {} of the input was not acknowledged; the {0} before it were", report.records)
-}
-
-fn record(line: Bytes, delimiter: Option<&[u8]>) -> Record {
-    let Some(delimiter) = delimiter.filter(|d| !d.is_empty()) else { return Record::value(line) };
-    match line.windows(delimiter.len()).position(|window| window == delimiter) {
-        Some(at) => Record::key_value(line.slice(..at), line.slice(at + delimiter.len()..)),
-        None => Record::value(line),
-    }
 }
 
 /// Spreads records evenly over time.

@@ -64,17 +64,16 @@ pub async fn run(command: User) -> Result<()> {
     Ok(())
 }
 
-/// One line; what ends it is no part of the password.
+/// Reads the first line, without its line end. Any further lines must be blank.
 pub fn read_password(file: &Path) -> Result<String> {
-    let mut text = String::new();
     let read = match file.as_os_str() == "-" {
-        true => std::io::stdin().take(PASSWORD_MAX).read_to_string(&mut text),
-        false => std::fs::File::open(file).and_then(|file| file.take(PASSWORD_MAX).read_to_string(&mut text)),
+        true => esker_text::read_from(std::io::stdin().take(PASSWORD_MAX)),
+        false => std::fs::File::open(file).and_then(|file| esker_text::read_from(file.take(PASSWORD_MAX))),
     };
-    read.with_context(|| format!("can't read a password from {}", file.display()))?;
-    let password = text.strip_suffix('\n').unwrap_or(&text);
+    let text = read.with_context(|| format!("can't read a password from {}", file.display()))?;
+    let (password, rest) = text.split_once('\n').unwrap_or((&text, ""));
     let password = password.strip_suffix('\r').unwrap_or(password);
-    if password.is_empty() || password.contains('\n') {
+    if password.is_empty() || !rest.trim().is_empty() {
         bail!("{} must hold the password and nothing else, in one line", file.display());
     }
     Ok(password.to_owned())
@@ -88,7 +87,9 @@ mod tests {
     fn a_password_is_one_line_however_it_was_saved() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("password");
-        for (text, password) in [("a b ", "a b "), ("secret\n", "secret"), ("secret\r\n", "secret")] {
+        for (text, password) in
+            [("a b ", "a b "), ("secret\n", "secret"), ("secret\r\n", "secret"), ("\u{feff}secret\r\n \r\n", "secret")]
+        {
             std::fs::write(&file, text).unwrap();
             assert_eq!(read_password(&file).unwrap(), password);
         }

@@ -10,7 +10,7 @@ use super::layers::{Layers, variable_path};
 
 /// Reads a file. What is no TOML is told with its line.
 pub fn read(path: &Path) -> Result<(String, Table)> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("can't read {}", path.display()))?;
+    let text = esker_text::read(path).with_context(|| format!("can't read {}", path.display()))?;
     match text.parse::<Table>() {
         Ok(table) => Ok((text, table)),
         Err(error) => {

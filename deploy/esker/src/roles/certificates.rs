@@ -19,7 +19,7 @@ struct Certificate {
 /// None: there is none. Of one that can't be read whoever loads it says more.
 fn first_to_end(files: &[PathBuf]) -> Option<Certificate> {
     let read = |path: &PathBuf| -> Option<Certificate> {
-        let ends = esker_net::certificate_end(&std::fs::read(path).ok()?).ok()?;
+        let ends = esker_net::certificate_end(esker_text::pem::read(path).ok()?.as_bytes()).ok()?;
         Some(Certificate { file: path.display().to_string(), ends })
     };
     files.iter().filter_map(read).min_by_key(|certificate| certificate.ends)

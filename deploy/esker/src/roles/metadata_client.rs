@@ -40,7 +40,9 @@ pub fn tls(paths: &TlsPaths) -> Result<TlsConfig> {
 }
 
 fn read(paths: &TlsPaths) -> Result<[Vec<u8>; 3]> {
-    let read = |path: &Path| std::fs::read(path).with_context(|| format!("can't read {}", path.display()));
+    let read = |path: &Path| {
+        esker_text::pem::read(path).map(String::into_bytes).with_context(|| format!("can't read {}", path.display()))
+    };
     Ok([read(&paths.ca)?, read(&paths.cert)?, read(&paths.key)?])
 }
 

@@ -12,6 +12,7 @@ mod nodes;
 mod object;
 mod objects;
 mod recover;
+mod saved_files;
 mod standalone;
 mod stored;
 mod support;

@@ -7,7 +7,7 @@ use crate::workspace::{PURE, manifests, read, root};
 /// A crate may depend on crates of lower rank only. Servers share a rank: they are blind to each other.
 fn rank(name: &str) -> u32 {
     match name {
-        "esker-types" | "esker-threads" => 0,
+        "esker-types" | "esker-text" | "esker-threads" => 0,
         "esker-wire" | "esker-quic" | "esker-kafka" | "esker-metadata-core" | "esker-bookie-core" => 1,
         "esker-gateway-core" | "esker-cache-core" => 2,
         "esker-net" | "esker-store" => 3,
