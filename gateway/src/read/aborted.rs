@@ -27,6 +27,10 @@ pub async fn aborted_in(
     entries: &[CachedEntry],
     (from, to): (Offset, Offset),
 ) -> Result<Vec<Aborted>, ReadError> {
+    // Compaction removes aborted records, and later their marker: a listed transaction would then hide its producer's next records.
+    if entries.iter().all(|entry| entry.compacted) {
+        return Ok(Vec::new());
+    }
     match entries.first().and_then(|entry| entry.aborted.as_ref()) {
         Some(all) => Ok(all.iter().filter(|a| a.marker >= from && a.first < to).copied().collect()),
         None if entries.iter().take_while(|entry| entry.base_offset < to).any(is_transactional) => {
