@@ -165,9 +165,12 @@ fn retired(old: &PartitionRecord, root: Option<&RootPlace>, absent: Vec<LostRang
 
 /// One object for each ordinal behind the manifest: the committed one, else the one that was written last. One that does
 /// not hold what the backup says of the segment is of no use.
+///
+/// Compaction may have gone on after the backup. Its results do not fit the backup's manifest: they can overlap it, or lack the
+/// tombstone of a record in it. The originals are kept until a newer backup exists, so behind a manifest they are preferred.
 fn best_of(held: Vec<Held>, chain: &[Arc<ClosedSegment>], folded_to: u64) -> BTreeMap<u64, Held> {
     let mut best: BTreeMap<u64, Held> = BTreeMap::new();
-    for one in held.into_iter().filter(|one| one.facts.segment.n > folded_to) {
+    for one in held.into_iter().filter(|one| one.first_n > folded_to) {
         let n = one.facts.segment.n;
         let known = chain.iter().find(|row| row.segment.n == n);
         let facts = &one.facts;
@@ -178,7 +181,10 @@ fn best_of(held: Vec<Held>, chain: &[Arc<ClosedSegment>], folded_to: u64) -> BTr
         let committed = known.and_then(|row| row.object.as_ref()).map(|place| place.key);
         // A shared object's epoch is that of the partition it is named after.
         let rank = |key: ObjectKey| (committed == Some(key), key.incarnation, !key.shared, key.epoch, key.attempt);
-        let better = best.get(&n).is_none_or(|held| rank(held.place.key) < rank(one.place.key));
+        let better = best.get(&n).is_none_or(|held| match folded_to > 0 && held.facts.digest != facts.digest {
+            true => rank(one.place.key) < rank(held.place.key),
+            false => rank(held.place.key) < rank(one.place.key),
+        });
         if better {
             best.insert(n, one);
         }

@@ -168,6 +168,21 @@ fn a_merged_object_stands_for_those_that_it_replaced() {
 }
 
 #[test]
+fn compaction_after_the_backup_neither_hides_nor_replaces_the_originals() {
+    // A later pass merged 1 to 4, of which the manifest lists two, and rewrote 5.
+    let merged = Held { facts: SegmentFacts { base_offset: 0, digest: 1, ..facts(4) }, place: place(4, 8), first_n: 1 };
+    let rewritten = Held { facts: SegmentFacts { digest: 2, ..facts(5) }, place: place(5, 9), first_n: 5 };
+    let mut all = vec![held(3), held(4), held(5), merged, rewritten];
+    for _ in 0..2 {
+        let found = Found { root: Some(root(2)), held: all.clone(), ..Found::default() };
+        let rebuilt = rebuild::<AllRules>(&BUMP, &record(2), &[], found);
+        let digests: Vec<u64> = rebuilt.rows.iter().map(|row| row.digest).collect();
+        assert_eq!((digests, ranges(&rebuilt.report.missing)), (vec![3_000, 4_000, 5_000], vec![]));
+        all.reverse();
+    }
+}
+
+#[test]
 fn objects_gone_from_the_front_went_with_retention_and_others_are_holes() {
     let old = record(4);
     let lost = |from, to| LostRange { from, to };
