@@ -68,6 +68,9 @@ async fn aborted(gateway: &Arc<Gateway>, handle: &Handle, from: Offset, to: Offs
                 let bucket = gateway.bucket.as_ref().ok_or_else(|| unavailable(at))?;
                 let footer = bucket.reader.footer(segment, &place, For::Scan).await;
                 let footer = footer.map_err(|e| ErrorInfo::new(ErrorCode::OffsetNotAvailable, e.to_string()))?;
+                if footer.is_compacted() {
+                    return Err(compacted_meanwhile(at));
+                }
                 note(&mut footer.aborted.iter().copied());
                 at = end;
             }
@@ -108,6 +111,9 @@ pub async fn aborted_of(gateway: &Arc<Gateway>, segment: &ClosedSegment) -> Resu
     if !news.is_ready() || news.last_stable < segment.end_offset {
         return Ok(None);
     }
+    if segment.rewritten.is_some() {
+        return Ok(Some(Vec::new()));
+    }
     aborted(gateway, &handle, segment.base_offset, segment.end_offset).await.map(Some)
 }
 
@@ -140,7 +146,7 @@ enum Place {
     },
     /// On bookies, up to here.
     Copies(Offset),
-    /// There is no segment, or it needs no list.
+    /// There is no segment.
     Gap(Offset),
 }
 
@@ -152,8 +158,7 @@ async fn place(gateway: &Gateway, handle: &Handle, at: Offset) -> Result<Place, 
     if let Some(row) = row.as_ref().filter(|row| row.base_offset <= at) {
         return Ok(match row.object.clone() {
             Some(place) => Place::Object { segment: row.segment, place, end: row.end_offset },
-            // Compaction has left nothing of what was taken back, nor the word that it was.
-            None if row.rewritten.is_some() => Place::Gap(row.end_offset),
+            None if row.rewritten.is_some() => return Err(compacted_meanwhile(at)),
             None => Place::Copies(row.end_offset),
         });
     }
@@ -206,5 +211,12 @@ async fn transactions(gateway: &Gateway, boundary: &Boundary) -> Result<Transact
 
 fn unavailable(offset: Offset) -> ErrorInfo {
     let message = format!("how transactions before offset {offset} ended can't be read now");
+    ErrorInfo::new(ErrorCode::OffsetNotAvailable, message)
+}
+
+/// The records were read before compaction replaced their segment, and the new segment does not list the aborted ones. The retry
+/// reads the new segment.
+fn compacted_meanwhile(offset: Offset) -> ErrorInfo {
+    let message = format!("the segment with offset {offset} was compacted during the read; retry");
     ErrorInfo::new(ErrorCode::OffsetNotAvailable, message)
 }
