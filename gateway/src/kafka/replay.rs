@@ -4,10 +4,12 @@
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use esker_types::error::ErrorInfo;
 use esker_types::{Offset, PartitionId};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use super::near::Sent;
 use super::session::Session;
@@ -18,6 +20,8 @@ use crate::tail::CachedEntry;
 
 /// Open replays of one connection: so many partitions can be caught up with at once without searches.
 const PER_CONNECTION: usize = 16;
+/// A fetch that does not advance gets buffered entries only for this long: compaction may have replaced them.
+const REPEAT_MAX: Duration = Duration::from_secs(1);
 
 /// The replays of one connection.
 #[derive(Default)]
@@ -33,6 +37,10 @@ struct Replay {
     reader: PartitionReader,
     /// Read and not yet passed by the client.
     entries: VecDeque<CachedEntry>,
+    /// When `entries` were read.
+    read_at: Instant,
+    /// The offset of the previous fetch.
+    fetched: Option<Offset>,
     used: u64,
     /// None: it was made for this fetch.
     place: Option<OwnedSemaphorePermit>,
@@ -81,7 +89,8 @@ impl Replays {
 
 impl Replay {
     fn new(handle: Arc<Handle>) -> Self {
-        Self { handle, reader: PartitionReader::default(), entries: VecDeque::new(), used: 0, place: None }
+        let (reader, entries) = (PartitionReader::default(), VecDeque::new());
+        Self { handle, reader, entries, read_at: Instant::now(), fetched: None, used: 0, place: None }
     }
 
     fn is_of(&self, handle: &Arc<Handle>) -> bool {
@@ -95,6 +104,9 @@ impl Replay {
         span: &mut Range<Offset>,
         bytes_max: usize,
     ) -> Result<Vec<CachedEntry>, ErrorInfo> {
+        if self.fetched.replace(span.start) >= Some(span.start) && self.read_at.elapsed() > REPEAT_MAX {
+            self.entries.clear();
+        }
         while self.entries.front().is_some_and(|first| first.end_offset <= span.start) {
             self.entries.pop_front();
         }
@@ -106,6 +118,7 @@ impl Replay {
                 return Ok(read);
             }
             self.entries.extend(read);
+            self.read_at = Instant::now();
         }
         Ok(self.entries.iter().cloned().collect())
     }

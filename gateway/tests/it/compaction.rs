@@ -120,7 +120,10 @@ async fn compacts(world: &mut World, has_bucket: bool) {
     // Whoever comes back to an offset that is gone goes on behind it.
     let first = *left.keys().next().expect("some are left");
     assert!(first > 0, "{left:?}");
-    assert_eq!(read(&client, first - 1).await.keys().next(), Some(&first));
+    // Another pass may remove more meanwhile.
+    let resumed = read(&client, first - 1).await.into_keys().next();
+    let first_now = read(&client, 0).await.into_keys().next();
+    assert!((Some(first)..=first_now).contains(&resumed), "{resumed:?} is not between {first} and {first_now:?}");
 
     let mut kafka = Kafka::connect(world, "gateway-1").await;
     assert_eq!((kafka.offset("table", 0, -2).await.offset, kafka.offset("table", 0, -1).await.offset), (0, 300));
