@@ -27,7 +27,8 @@ const LEVEL: &str = "Kept for tools. Gateways compress at levels of their own.";
 const DIRTY: &str =
     "Of a compacted topic: it is compacted when more than this part of it was written since the last time.";
 const YOUNG: &str = "Of a compacted topic: younger records are left alone.";
-const LATE: &str = "Of a compacted topic: it is compacted when something older than this was not looked at yet.";
+const LATE: &str =
+    "Of a compacted topic: the age at which a record is compacted at the latest. Also rolls the segment.";
 const TOMBSTONES: &str =
     "Of a compacted topic: how long a tombstone stays after the records that it replaced are gone.";
 const CLEANED: &str =
