@@ -93,7 +93,7 @@ impl Metrics {
             bad_frames "bad_frames" "Streams ended because of bytes that are not the protocol";
             kafka_connections "kafka_connections" "Open connections of Kafka clients";
             kafka_connections_refused "kafka_connections_refused" "Kafka connections refused: too many, in all or from one address";
-            logins_refused "logins_refused" "Logins that failed: a wrong name or password, or a user who is disabled";
+            logins_refused "logins_refused" "Failed authentications by password, token or client certificate";
             rights_observed "rights_observed" "Requests that no rule allows, taken because the door only observes (rights = observe)";
             audit_forgotten "audit_forgotten" "Events for __esker_audit that were too many, or could not be written for too long";
             kafka_requests "kafka_requests" "Requests of Kafka clients";

@@ -35,6 +35,8 @@ pub fn list(caller: Caller<'_>, wanted: impl Fn(&str) -> bool) -> Result<Vec<Use
     let prefix = caller.visible_prefix()?;
     Ok(caller.gateway.view.read(|state| {
         let users = state.users().filter(|user| user.name.starts_with(&prefix) && wanted(&user.name));
+        // A user of another tenant, or of none, can have a name with this tenant's prefix.
+        let users = users.filter(|user| prefix.is_empty() || user.home() == prefix);
         let user = |record: &Arc<UserRecord>| User {
             credentials: state.credentials(&record.name).map(|row| (row.mechanism, row.iterations)).collect(),
             record: record.clone(),

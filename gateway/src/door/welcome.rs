@@ -146,7 +146,7 @@ async fn identify(
         Some(Shown::User(name)) => return Ok((Principal::user(&name, None, from, rights), None)),
         None if !config.login.is_empty() => {}
         None if config.knows_callers() => {
-            let reason = "no rule of quic.principal has a name for the client's certificate";
+            let reason = "the client certificate was rejected; the gateway's log has the reason";
             return Err((ErrorCode::NotAuthorized, reason.to_owned()));
         }
         None => return Ok((Principal::anonymous(from, rights), None)),

@@ -43,6 +43,7 @@ mod native_tenants;
 mod objects;
 mod permissions;
 mod produce;
+mod tenant_isolation;
 mod tokens;
 mod transactions;
 mod usage;

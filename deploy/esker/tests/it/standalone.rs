@@ -147,6 +147,14 @@ fn from_json(line: &[u8]) -> serde_json::Value {
     serde_json::from_slice(line).expect("one document per line")
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_a_user_named_admin_does_not_block_the_admin_certificate() {
+    let broker = Standalone::start(&["--set", "gateway.quic.login=[\"scram-sha-256\"]"]).await;
+    broker.ok(&["user", "set", "admin", "--admin", "true"]);
+    broker.ok(&["user", "delete", "admin"]);
+    assert!(broker.ok(&["user", "list", "--json"]).is_empty());
+}
+
 /// Of a password there is what proves it, in the metadata; the password itself is nowhere.
 #[tokio::test(flavor = "multi_thread")]
 async fn passwords_are_kept_nowhere() {
