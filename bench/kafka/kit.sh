@@ -17,8 +17,11 @@ if ! cmp -s "$pom" "$kit/pom.xml"; then
 here=$(dirname "$(dirname "$(realpath "$0")")")
 exec java ${KAFKA_HEAP_OPTS:--Xmx256m} -cp "${CLASSPATH:+$CLASSPATH:}$here/libs/*" "$@"
 RUN
+    # Older versions have it in the broker's jar.
+    configs=org.apache.kafka.tools.ConfigCommand
+    grep -qaF "${configs//.//}.class" "$kit"/libs/kafka-tools-[0-9]*.jar || configs=kafka.admin.ConfigCommand
     for tool in topics=org.apache.kafka.tools.TopicCommand acls=org.apache.kafka.tools.AclCommand \
-        configs=kafka.admin.ConfigCommand groups=org.apache.kafka.tools.consumer.group.ConsumerGroupCommand; do
+        "configs=$configs" groups=org.apache.kafka.tools.consumer.group.ConsumerGroupCommand; do
         # shellcheck disable=SC2016 # the script itself expands it
         printf '#!/bin/sh\nexec "$(dirname "$0")/kafka-run-class.sh" %s "$@"\n' "${tool#*=}" >"$kit/bin/kafka-${tool%%=*}.sh"
     done

@@ -20,6 +20,7 @@ import tokens
 from brokers import Esker, free_ports
 
 SCRAM = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
+CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 BY_TOKEN = "OAUTHBEARER"
 MECHANISMS = [*SCRAM, "PLAIN", BY_TOKEN]
 ROOT, ANN, WRONG = ("root", "a secret"), ("ann", "hers only"), "a secret"
@@ -112,11 +113,11 @@ def door(ring: Any) -> Iterator[Door]:
 def tools(at: Door) -> None:
     """Makes a user, its quota and its rules, and shows them."""
     add = ",".join(f"{mechanism}=[password=his own]" for mechanism in SCRAM)
-    at.tool("kafka.admin.ConfigCommand", "SCRAM-SHA-512", "--alter", "--add-config", add, "--entity-type", "users",
+    at.tool(CONFIGS, "SCRAM-SHA-512", "--alter", "--add-config", add, "--entity-type", "users",
             "--entity-name", BOB)
     user = ["--entity-type", "users", "--entity-name", BOB]
-    at.tool("kafka.admin.ConfigCommand", "PLAIN", "--alter", "--add-config", "producer_byte_rate=1000000000", *user)
-    described = at.tool("kafka.admin.ConfigCommand", "PLAIN", "--describe", *user)
+    at.tool(CONFIGS, "PLAIN", "--alter", "--add-config", "producer_byte_rate=1000000000", *user)
+    described = at.tool(CONFIGS, "PLAIN", "--describe", *user)
     assert "producer_byte_rate=1.0E9" in described and "SCRAM-SHA-256=iterations=4096" in described, described
     allow = ["--add", "--allow-principal", f"User:{BOB}"]
     for more in (["--producer", "--topic", TOPIC], ["--consumer", "--topic", TOPIC, "--group", "*"]):

@@ -6,6 +6,7 @@ cd "$(dirname "$0")"
 folder=${ESKER_KAFKA_CLIENTS:-$(realpath ../..)/target/kafka-clients}/rights
 mkdir -p "$folder"
 if ! cmp -s broker/pom.xml "$folder/pom.xml"; then
+    rm -rf "$folder/libs"
     mvn -B -q -f broker/pom.xml dependency:copy-dependencies -DoutputDirectory="$folder/libs"
     cp broker/pom.xml "$folder/"
 fi

@@ -1,0 +1,29 @@
+"""The intended differences from Apache Kafka. The test tolerates exactly those in the table of gateway/KAFKA.md."""
+
+import enum
+import re
+from pathlib import Path
+
+MANUAL = Path(__file__).resolve().parents[3] / "gateway" / "KAFKA.md"
+HEADING = "## Differences from Apache Kafka"
+
+
+class Difference(enum.Enum):
+    """The value is the first column of the table."""
+
+    CLEANING_TIME = "Timing of retention and compaction"
+    SIZE_RETENTION = "Size for `retention.bytes`"
+    MAX_TIMESTAMP = "Largest timestamp after a deletion"
+    STABLE_OFFSET = "Last stable offset after a deletion"
+    TIERS = "Tier offsets"
+    TIMED_OUT = "Commit after a transaction timeout"
+    RESTORED_RECORDS = "Records after a restore"
+    RESTORED_OFFSETS = "Committed offsets after a restore"
+
+
+def check_manual() -> None:
+    section = MANUAL.read_text().partition(HEADING)[2].split("\n## ")[0]
+    documented = set(re.findall(r"^\| (.+?) \|", section, re.MULTILINE)[2:])
+    tolerated = {difference.value for difference in Difference}
+    if documented != tolerated:
+        raise SystemExit(f"the table under '{HEADING}' in {MANUAL} and differences.py disagree on: {sorted(documented ^ tolerated)}")
