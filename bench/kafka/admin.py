@@ -3,6 +3,7 @@
 import subprocess
 import time
 
+import aged
 import clients
 
 
@@ -82,14 +83,15 @@ def confluent_offsets(ring):
     for number in range(100):
         producer.produce(topic, b"%d" % number, partition=0, timestamp=1_000_000 + number * 10)
     assert producer.flush(clients.PATIENCE) == 0
+    end = 100 + aged.age(ring, topic)
     consumer = kafka.Consumer({"bootstrap.servers": ring.bootstrap, "group.id": "unused"})
     at = lambda time: consumer.offsets_for_times([kafka.TopicPartition(topic, 0, time)], 30)[0].offset
-    assert [at(1_000_000), at(1_000_005), at(1_000_500)] == [0, 1, 50]
+    assert aged.from_bucket(ring, lambda: [at(1_000_000), at(1_000_005), at(1_000_500)]) == [0, 1, 50]
     assert at(9_000_000) in (-1, 100), "librdkafka shows no record as the end"
     place = kafka.TopicPartition(topic, 0, 10)
     deleted = admin.delete_records([place])[kafka.TopicPartition(topic, 0)].result(30)
     assert deleted.low_watermark == 10
-    assert consumer.get_watermark_offsets(kafka.TopicPartition(topic, 0), 30) == (10, 100)
+    assert consumer.get_watermark_offsets(kafka.TopicPartition(topic, 0), 30) == (10, end)
     consumer.close()
 
 

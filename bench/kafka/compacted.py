@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+import aged
 import clients
 
 TOPIC, COUNT, KEYS = "compacted-none", 3000, 20  # kafkajs reads "none"
@@ -25,7 +26,7 @@ def checks(ring: Any, present: list[Any]) -> Iterator[tuple[str, Callable[[], No
     if writer:
         yield f"what {writer.name} wrote is compacted", partial(compact, ring, writer, left)
         for client in present:
-            yield f"{client.name} reads a compacted topic", partial(read, client, left)
+            yield f"{client.name} reads a compacted topic", partial(read, ring, client, left)
 
 
 def compact(ring: Any, writer: Any, left: Left) -> None:
@@ -36,11 +37,12 @@ def compact(ring: Any, writer: Any, left: Left) -> None:
     ]
     for first in range(0, COUNT, 100):
         writer.write(TOPIC, 0, "none", records[first : first + 100])
+    aged.age(ring, TOPIC)
     until = time.monotonic() + 2 * clients.PATIENCE
     before: Left = []
     while True:
         lines = ring.run("consume", TOPIC, "--from", "earliest", "--to-end", "--format", "json").splitlines()
-        now = [(record["offset"], record["key"], record["value"]) for record in map(json.loads, lines)]
+        now = [(record["offset"], record["key"], record["value"]) for record in map(json.loads, lines) if record["key"] != aged.FILLER]
         # Nothing more goes: the last segment is closed, and compaction has been there.
         if len(now) < COUNT // 4 and now == before:
             break
@@ -52,8 +54,8 @@ def compact(ring: Any, writer: Any, left: Left) -> None:
     left.extend(now)
 
 
-def read(client: Any, left: Left) -> None:
+def read(ring: Any, client: Any, left: Left) -> None:
     if not left:
         raise clients.Skip("it was not compacted")
-    found = client.read(TOPIC, 0, len(left))
+    found = aged.records(ring, client, TOPIC, 0, len(left))
     assert [(offset, record[1].decode(), record[2].decode()) for offset, record in found] == left, f"{len(found)} of {len(left)}"

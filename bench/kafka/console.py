@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import tempfile
 
+import aged
 import clients
 
 # More are read than either partition has, so that both get an offset.
@@ -46,10 +47,12 @@ def topics(ring):
 
 def write_and_read(ring):
     written = [f"key {number}:value {number}" for number in range(COUNT)]
-    tool(ring, "ConsoleProducer", "--topic", TOPIC, "--property", "parse.key=true", "--property", "key.separator=:",
+    tool(ring, "ConsoleProducer", "--topic", TOPIC, "--reader-property", "parse.key=true", "--reader-property", "key.separator=:",
          input="\n".join(written) + "\n")
-    found = tool(ring, "consumer.ConsoleConsumer", "--topic", TOPIC, "--group", GROUP, "--from-beginning", "--max-messages",
-                 str(READ), "--property", "print.key=true", "--property", "key.separator=:").splitlines()
+    written += [f"{aged.FILLER}:{aged.FILLER}"] * aged.age(ring, TOPIC)
+    found = aged.from_bucket(ring, lambda: tool(
+        ring, "consumer.ConsoleConsumer", "--topic", TOPIC, "--group", GROUP, "--from-beginning", "--max-messages", str(READ),
+        "--formatter-property", "print.key=true", "--formatter-property", "key.separator=:")).splitlines()
     assert len(set(found)) == READ and set(found) <= set(written), found
 
 
@@ -58,7 +61,8 @@ def groups(ring):
     # GROUP TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG ...; "-" where nothing was committed.
     rows = [line.split() for line in table.splitlines() if line.startswith(GROUP)]
     ends, lags = ([int(row[column]) for row in rows] for column in (4, 5))
-    assert (sum(ends), sum(lags)) == (COUNT, COUNT - READ), table
+    count = COUNT + (len(rows) if ring.aged else 0)
+    assert (sum(ends), sum(lags)) == (count, count - READ), table
     reset = tool(ring, "consumer.group.ConsumerGroupCommand", "--group", GROUP, "--topic", TOPIC, "--reset-offsets",
                  "--to-earliest", "--execute")
     assert [line.split()[-1] for line in reset.splitlines() if line.startswith(GROUP)] == ["0", "0"], reset

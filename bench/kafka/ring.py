@@ -6,6 +6,7 @@ do, times and idempotence.
     ring.py --esker target/release/esker            starts `esker standalone` in a temporary folder
     ring.py --esker ... --cluster esker-bench       the same against 3 bookies and 2 gateways
     ring.py --esker ... --every-pair                all clients read what all wrote: three times as long
+    ring.py --esker ... --aged                      records are read from the bucket, where only manifests list them
     ring.py --esker ... --only groups,console       these parts alone; --help names them
 Python packages: requirements.txt. kafkajs: `npm install` in the folder given with --node. A client that is missing is
 SKIPped with the reason. Exit status 0 only if nothing failed and at least one Kafka client ran."""
@@ -22,6 +23,7 @@ import sys
 import tempfile
 
 import admin
+import aged
 import anew
 import clients
 import compacted
@@ -36,6 +38,7 @@ import registry
 import replay
 import streams
 import transactions
+import versions
 from brokers import free_ports, wait_ready
 
 RECORDS = 300
@@ -47,7 +50,7 @@ class Ring:
     def __init__(self, arguments):
         self.esker, self.node_folder = arguments.esker, arguments.node
         self.folder, self.cluster = tempfile.mkdtemp(prefix="esker-ring-"), arguments.cluster
-        self.every_pair = arguments.every_pair
+        self.every_pair, self.aged = arguments.every_pair, arguments.aged
         if self.cluster:
             self.start_cluster(self.cluster)
         else:
@@ -57,8 +60,9 @@ class Ring:
 
     def start_standalone(self):
         data = os.path.join(self.folder, "data")
+        settings = [f"--set={setting}" for setting in aged.SETTINGS if self.aged]
         self.process = subprocess.Popen([self.esker, "standalone", "--data", data, "--quic", self.server, "--kafka",
-                                         self.bootstrap, "--http", self.http])
+                                         self.bootstrap, "--http", self.http, *settings])
         wait_ready(self.process, self.http)
 
     def restart(self):
@@ -154,7 +158,8 @@ def check_group(ring, client, protocol):
     ring.run("topic", "create", topic, "--partitions", "6")
     for partition in range(6):
         ring.run("produce", topic, "--partition", str(partition), input=b"record\n" * (count // 6))
-    seen, again, committed, members = client.group(topic, protocol, count)
+    count += 6 * aged.age(ring, topic)
+    seen, again, committed, members = aged.from_bucket(ring, lambda: client.group(topic, protocol, count))
     assert (seen, committed) == (count, count), f"{seen} of {count} records were read, {committed} are committed"
     assert again == 0, f"{again} records were read by two members that both went as they should"
     assert members > 1, "one member read it all"
@@ -166,15 +171,18 @@ def ring_checks(ring, present):
         readers = present if ring.every_pair else [
             reader for reader in present if reader is present[place - 1] or reader.name == "native"]
         plain = writer.name in clients.PLAIN_WRITERS
-        for number, codec in enumerate(writer.codecs):
-            topic, written = f"ring-{writer.name}-{codec}", records(number, plain)
+        topics = {codec: (f"ring-{writer.name}-{codec}", records(number, plain)) for number, codec in enumerate(writer.codecs)}
+        for codec, (topic, written) in topics.items():
             ring.run("topic", "create", topic, "--partitions", "2")
             yield f"{writer.name} writes {codec}", lambda: writer.write(topic, 1, codec, written)
+        if ring.aged:
+            yield f"only manifests list what {writer.name} wrote", lambda: aged.age(ring, *(topic for topic, _ in topics.values()))
+        for codec, (topic, written) in topics.items():
             for reader in readers:
                 expected = written if reader.name not in clients.BLURRING_READERS else [
                     (t, key or None, value or None, headers) for t, key, value, headers in written]
                 yield (f"{reader.name} reads what {writer.name} wrote with {codec}",
-                       lambda: compare(expected, reader.read(topic, 1, len(written)), plain or reader.name == "native"))
+                       lambda: compare(expected, aged.records(ring, reader, topic, 1, len(written)), plain or reader.name == "native"))
 
 
 def group_checks(ring, present):
@@ -216,6 +224,7 @@ PARTS = {
     "change": change_checks,
     "admin": lambda ring, _: admin.checks(ring),
     "console": lambda ring, _: console.checks(ring),
+    "versions": versions.checks,
     "tls": encrypted.checks,
     "logins": logins.checks,
     "transactions": transactions.checks,
@@ -240,12 +249,15 @@ def main():
     parser.add_argument("--cluster", metavar="ESKER_BENCH")
     parser.add_argument("--node", default="node-clients", help="folder in which kafkajs is installed")
     parser.add_argument("--without", metavar="NAME,...", default="", help="clients that are left out")
-    parser.add_argument("--only", metavar="PART,...", default=",".join(PARTS),
-                        help=f"of %(default)s,{','.join(PROGRAMS)}")
+    parser.add_argument("--only", metavar="PART,...", help=f"of {','.join(PARTS | PROGRAMS)}")
+    parser.add_argument("--aged", action="store_true", help=f"read from manifests in the bucket; runs {','.join(aged.PARTS)}")
     parser.add_argument("--every-pair", action="store_true", help="all read what all wrote, not each what the next one wrote")
     arguments = parser.parse_args()
     left_out = [name for name in arguments.without.split(",") if name]
-    parts = [(PARTS | PROGRAMS)[name] for name in arguments.only.split(",")]
+    names = arguments.only.split(",") if arguments.only else aged.PARTS if arguments.aged else list(PARTS)
+    if arguments.aged and (arguments.cluster or not set(names) <= set(aged.PARTS)):
+        parser.error(f"--aged works only without --cluster, and with the parts {','.join(aged.PARTS)}")
+    parts = [(PARTS | PROGRAMS)[name] for name in names]
     ring, report, present = Ring(arguments), Report(), []
     try:
         for kind in (kind for kind in clients.ALL if kind.name not in left_out):

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+import aged
 import clients
 import console
 
@@ -38,6 +39,7 @@ def copy(ring: Any, name: str, command: list[str]) -> None:
     for partition in range(2):
         numbers = "".join(f"{number}\n" for number in range(partition, COUNT, 2))
         ring.run("produce", source, "--partition", str(partition), input=numbers.encode())
+    aged.age(ring, source)
     copier = subprocess.Popen([*command, ring.bootstrap, source, target], stderr=subprocess.PIPE)
     try:
         until = time.monotonic() + clients.PATIENCE
@@ -49,7 +51,8 @@ def copy(ring: Any, name: str, command: list[str]) -> None:
         assert copier.returncode == 0, said[-1000:]
     finally:
         copier.kill()
-    found = read(ring, target)
+    aged.age(ring, target)
+    found = aged.from_bucket(ring, partial(read, ring, target))
     for partition in range(2):
         values = [value for at, value in found if at == partition]
         assert values == [str(number) for number in range(partition, COUNT, 2)], f"partition {partition}: {values}"
@@ -57,7 +60,7 @@ def copy(ring: Any, name: str, command: list[str]) -> None:
 
 def read(ring: Any, topic: str) -> list[tuple[int, str]]:
     lines = ring.run("consume", topic, "--from", "earliest", "--to-end", "--format", "json").splitlines()
-    return [(record["partition"], record["value"]) for record in map(json.loads, lines)]
+    return [(record["partition"], record["value"]) for record in map(json.loads, lines) if record["value"] != aged.FILLER]
 
 
 def tools(ring: Any) -> None:
