@@ -8,6 +8,7 @@ use esker_bookie_client::ReadRange;
 use esker_cache::For;
 use esker_gateway_core::partition::{segment_before_loss, transactions_before};
 use esker_gateway_core::producers::Transactions;
+use esker_metadata_core::index::Source;
 use esker_metadata_core::{ClosedSegment, ObjectPlace, PartitionRecord, State};
 use esker_types::error::ErrorInfo;
 use esker_types::transactions::Aborted;
@@ -16,6 +17,7 @@ use esker_wire::batch::split;
 
 use super::ReadError;
 use super::before_loss::transactions_after;
+use super::index::lookup;
 use crate::gateway::Gateway;
 use crate::partition::Handle;
 use crate::tail::CachedEntry;
@@ -121,7 +123,8 @@ pub async fn aborted_of(gateway: &Arc<Gateway>, segment: &ClosedSegment) -> Resu
 /// segment without an object, which tells what was taken back. None: nothing is closed.
 pub fn closed_end(state: &State, record: &PartitionRecord, committed: bool) -> Option<Offset> {
     let last = record.last.as_ref()?.end_offset;
-    let copied = state.chain(record.id).find(|row| committed && row.object.is_none());
+    let copied =
+        state.chain(record.id).find(|row| committed && row.object.is_none() && row.end_offset > record.log_start);
     Some(copied.map_or(last, |row| row.base_offset))
 }
 
@@ -151,29 +154,19 @@ enum Place {
 }
 
 async fn place(gateway: &Gateway, handle: &Handle, at: Offset) -> Result<Place, ReadError> {
-    let (row, root) = gateway.view.read(|state| {
-        let row = state.chain(handle.id).find(|row| row.end_offset > at).cloned();
-        (row, state.partition(handle.id).and_then(|record| record.root.clone()))
-    });
-    if let Some(row) = row.as_ref().filter(|row| row.base_offset <= at) {
-        return Ok(match row.object.clone() {
-            Some(place) => Place::Object { segment: row.segment, place, end: row.end_offset },
-            None if row.rewritten.is_some() => return Err(compacted_meanwhile(at)),
-            None => Place::Copies(row.end_offset),
-        });
-    }
-    let next = row.map_or(Offset::MAX, |row| row.base_offset);
-    let (Some(root), Some(bucket)) = (root.filter(|root| at < root.end_offset), &gateway.bucket) else {
-        return Ok(Place::Gap(next));
+    let index = gateway.view.read(|state| state.index(handle.id)).ok_or_else(|| unavailable(at))?;
+    let segment = match lookup(gateway, |pages| index.segment_from(at, pages)).await? {
+        Some(segment) if segment.base_offset <= at => segment,
+        // The segment was deleted after its records were read, or the metadata here does not show it closed yet. Without
+        // its list, aborted records would pass for committed ones.
+        _ if !(index.log_start()..index.end()).contains(&at) => return Err(unavailable(at)),
+        next => return Ok(Place::Gap(next.map_or(index.end(), |next| next.base_offset))),
     };
-    let found = bucket.reader.segment_at(&root, at, For::Scan).await;
-    Ok(match found.map_err(|e| ErrorInfo::new(ErrorCode::OffsetNotAvailable, e.to_string()))? {
-        Some(entry) => Place::Object {
-            segment: SegmentId { partition: handle.id, n: entry.n },
-            place: entry.place,
-            end: entry.end_offset,
-        },
-        None => Place::Gap(next.min(root.end_offset)),
+    let (id, end) = (SegmentId { partition: handle.id, n: segment.n }, segment.end_offset);
+    Ok(match (segment.object(), &segment.source) {
+        (Some(place), _) => Place::Object { segment: id, place: place.clone(), end },
+        (None, Source::Row(row)) if row.rewritten.is_some() => return Err(compacted_meanwhile(at)),
+        (None, _) => Place::Copies(end),
     })
 }
 

@@ -214,3 +214,15 @@ fn lost_ranges_are_not_counted_and_their_timestamps_not_trusted() {
     let max = log.lookup(&mut LoadedPages::default(), |pages| index.max_timestamp(pages));
     assert_eq!((max.known, max.to_read), (Some(7), vec![20..30, 40..50, 50..55]));
 }
+
+#[test]
+fn a_leaf_whose_offsets_are_all_lost_is_not_read() {
+    let mut log = Log::new(1..=2_100, 2_099);
+    let Page::Root(root) = &*log.bucket.root() else { panic!("no root page") };
+    let leaf = &root.children[0];
+    log.bucket.stored.remove(&leaf.key);
+    let (index, pages) = (log.index(2_099, 15, &[(15, leaf.end_offset)]), &mut LoadedPages::default());
+    assert_eq!(log.lookup(pages, |pages| index.segment_at_time(0, 0, pages)).unwrap().n, 1_025);
+    let retention = Retention { before: Some(WallMs(1_030)), keep_bytes: None };
+    assert_eq!(log.lookup(pages, |pages| index.retained_from::<AllRules, _>(retention, pages)), Some(10_300));
+}

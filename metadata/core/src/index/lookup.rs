@@ -143,11 +143,11 @@ impl SegmentIndex {
         Ok(EpochBoundary { previous, offset: boundary.0, is_exact: boundary.1 })
     }
 
-    /// Compaction has not rewritten it. The manifest does not record that.
+    /// Compaction has not rewritten it. That is recorded only while bookies hold the segment.
     fn is_as_written(&self, segment: &Segment) -> bool {
         match &segment.source {
             Source::Manifest(_) => false,
-            Source::Row(row) => row.rewritten.is_none() && row.segment.n >= self.record.copies_from,
+            Source::Row(row) => row.rewritten.is_none() && is_on_bookies(row, self.record.copies_from),
             Source::Open => true,
         }
     }

@@ -123,7 +123,8 @@ impl SegmentIndex {
             }
             let is_whole = offsets.start >= from && offsets.end <= rows_begin && !self.has_lost(&offsets);
             if matches!(node, Node::Page(_)) && !is_whole {
-                return Visit::Enter;
+                // A range can be declared lost because this very page is unreadable.
+                return if self.skip_gaps(offsets.start.max(from)) < offsets.end { Visit::Enter } else { Visit::Skip };
             }
             last = visit(node);
             last

@@ -54,6 +54,40 @@ fn pure_code_asks_for_no_time_randomness_or_hash_order() {
     }
 }
 
+/// The code above the metadata crates that may read a partition's rows, and why the rows are enough there.
+const ROW_READERS: [(&str, &str); 12] = [
+    ("cache/core/src/clean/", "compaction is given the manifest with them"),
+    ("cache/core/src/recover.rs", "a restore rebuilds them"),
+    ("cache/core/src/steps/", "offload, fold and eviction act on rows"),
+    ("cache/store/src/recover/", "a restore rebuilds them"),
+    (
+        "gateway/core/src/partition",
+        "recovery and deletion act on bookies; reads return the manifest's root for the rest",
+    ),
+    ("gateway/src/compaction/", "it rewrites segments on bookies"),
+    ("gateway/src/groups/topic.rs", "without the first segment it reports that the time is unknown"),
+    ("gateway/src/offload/", "it uploads, folds and verifies rows"),
+    ("gateway/src/read/aborted.rs", "it reads producer snapshots from bookies"),
+    ("gateway/src/read/bucket.rs", "read-ahead stops where bookies have the records"),
+    ("gateway/src/read/check.rs", "it verifies the objects of rows in addition to the manifest"),
+    ("gateway/src/usage/zones.rs", "it needs the bookies of the newest segment"),
+];
+
+/// The rows are only the newest closed segments. A lookup in them passes every test whose history is not folded yet.
+#[test]
+fn lookups_go_through_the_segment_index() {
+    let reads_rows =
+        |code: &str| ["state.chain(", "info.chain", "record, chain"].iter().any(|word| code.contains(word));
+    for path in ["cache", "deploy", "gateway"].iter().flat_map(|folder| files(&root().join(folder), ".rs")) {
+        let name = relative(&path);
+        if !production(&name) || ROW_READERS.iter().any(|(allowed, _)| name.starts_with(allowed)) {
+            continue;
+        }
+        let line = before_tests(&read(&path)).lines().position(reads_rows).map(|at| at + 1);
+        assert!(line.is_none(), "{name}:{line:?} reads rows without the manifest: use State::index or State::stored");
+    }
+}
+
 #[test]
 fn nothing_is_unfinished_or_switched_off() {
     let this = "metadata/types/tests/it/sources.rs";

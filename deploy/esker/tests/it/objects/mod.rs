@@ -10,7 +10,7 @@ mod shared;
 
 use std::path::Path;
 
-use esker_bench::wait::until;
+use esker_bench::wait::{until, until_some};
 use serde_json::Value;
 
 use crate::support::{Standalone, refused, text};
@@ -150,9 +150,14 @@ async fn history_comes_back_from_the_bucket_after_a_crash_with_empty_caches() {
 async fn retention_by_size_lets_go_what_is_in_the_bucket() {
     let broker = start().await;
     let input = fill(&broker, "t", &["local.retention.ms=0", "retention.bytes=4194304"], 7);
-    until("old records go", || consume(&broker, "t").len() < input.len());
-    let kept = consume(&broker, "t");
-    assert!(input.ends_with(&kept) && kept.len() < input.len(), "the newest part: {} of {}", kept.len(), input.len());
+    let kept = until_some("old records go", || {
+        let read = broker.run(&["consume", "t", "--from", "earliest", "--to-end"]);
+        // Retention can overtake the consumer.
+        let error = String::from_utf8_lossy(&read.stderr);
+        assert!(read.status.success() || error.contains("is not in the log"), "{error}");
+        (read.status.success() && read.stdout.len() < input.len()).then_some(read.stdout)
+    });
+    assert!(input.ends_with(&kept) && kept.len() >= 3 << 20, "the newest part: {} of {}", kept.len(), input.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]
