@@ -1,8 +1,8 @@
 //! Kafka clients that break the rules: only they notice.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use esker_kafka::{Request, code, fetch, produce};
+use esker_kafka::{Api, Request, Response, code, fetch, produce};
 use esker_types::{ByteCount, Interval, Quorum};
 use esker_wire::batch::{BatchBuilder, Compression};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -213,31 +213,35 @@ async fn a_long_name_of_many_partitions_is_not_multiplied() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_that_wait_share_one_room() {
-    const WAIT: Duration = Duration::from_secs(2);
-    let world = world(|kafka| kafka.total_decoded = ByteCount::mib(1)).await;
+    let world =
+        world(|kafka| (kafka.total_decoded, kafka.fetch_wait_max) = (ByteCount::mib(1), Interval::secs(600))).await;
     let mut neighbour = Kafka::connect(&world, "gateway-1").await;
     neighbour.create("sound", 1, &[]).await;
     neighbour.create("still", 1, &[]).await;
     let stored = neighbour.produce(9, "still", 0, batch(Compression::None, 1, &["x"], None).into_bytes()).await;
     assert_eq!(stored.error_code, code::NONE);
-    // Each takes all the room, and nothing comes that would end its wait.
-    let large = |wait: Duration| {
-        let max_wait_ms = wait.as_millis() as i32;
-        Request::Fetch(fetch::Request { max_wait_ms, ..fetch_of("still", &[(0, 1); 5_000], 1) })
-    };
-    let begun = Instant::now();
-    let mut waiting = Vec::new();
-    for _ in 0..2 {
-        let mut kafka = Kafka::connect(&world, "gateway-1").await;
-        kafka.send(11, &large(WAIT)).await;
-        kafka.send(11, &large(Duration::ZERO)).await;
-        waiting.push(kafka);
+    // Each takes all the room. The first waits until a record arrives.
+    let large = |max_wait_ms| Request::Fetch(fetch::Request { max_wait_ms, ..fetch_of("still", &[(0, 1); 5_000], 1) });
+    let mut first = Kafka::connect(&world, "gateway-1").await;
+    first.send(11, &large(600_000)).await;
+    first.send(11, &large(0)).await;
+    let gateway = &world.gateways["gateway-1"];
+    within(async {
+        while !gateway.metrics().contains("kafka_decoded_bytes 1048576\n") {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    let mut second = Kafka::connect(&world, "gateway-1").await;
+    second.send(11, &large(0)).await;
+    // Small requests pass while large ones wait.
+    for _ in 0..20 {
+        assert_unhurt(&mut neighbour).await;
     }
-    assert_unhurt(&mut neighbour).await;
-    assert!(begun.elapsed() < 2 * WAIT, "a small request waited for large ones");
-    for kafka in &mut waiting {
-        assert!(kafka.frame().await.is_some());
-        assert!(kafka.frame().await.is_some(), "what is behind it gets its room");
-    }
-    assert!(begun.elapsed() >= 2 * WAIT, "both were held at once");
+    let stored = neighbour.produce(9, "still", 0, batch(Compression::None, 1, &["y"], None).into_bytes()).await;
+    assert_eq!(stored.error_code, code::NONE);
+    assert!(first.frame().await.is_some());
+    assert!(first.frame().await.is_some(), "what is behind it gets its room");
+    let (_, Response::Fetch(answer)) = second.receive(Api::Fetch, 11).await else { panic!("another answer") };
+    assert_eq!(answer.responses[0].partitions[0].high_watermark, 2, "it ran only after the first had ended");
 }

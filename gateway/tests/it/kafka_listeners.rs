@@ -200,14 +200,28 @@ async fn who_logs_in_again_in_time_stays() {
         let user = AlterUser { decoy: Secret(vec![7; 16]), ..user(name, name) };
         world.store.apply(vec![user.into()]).single().expect("a user");
     }
-    let mut ann = Kafka::connect(&world, "gateway-1").await;
-    let answer = log_in(&mut ann, "ann").await;
-    assert_eq!((answer.error_code, answer.session_lifetime_ms), (code::NONE, 300));
-    let began = std::time::Instant::now();
-    while began.elapsed() < Duration::from_millis(700) {
-        assert_eq!(log_in(&mut ann, "ann").await.session_lifetime_ms, 300);
-        metadata(&mut ann, 12).await;
-    }
+    // A connection that authenticates again outlives its first session. If this process stalls for a whole session, it starts over.
+    let outlives = async {
+        'connection: loop {
+            let mut ann = Kafka::connect(&world, "gateway-1").await;
+            let answer = log_in(&mut ann, "ann").await;
+            assert_eq!((answer.error_code, answer.session_lifetime_ms), (code::NONE, 300));
+            let first = std::time::Instant::now();
+            loop {
+                let renewed = std::time::Instant::now();
+                assert_eq!(log_in(&mut ann, "ann").await.session_lifetime_ms, 300);
+                ann.send(12, &Request::Metadata(metadata::Request::default())).await;
+                if ann.frame().await.is_none() {
+                    assert!(renewed.elapsed() >= Duration::from_millis(300), "closed within a renewed session");
+                    continue 'connection;
+                }
+                if renewed > first + Duration::from_millis(300) {
+                    return ann;
+                }
+            }
+        }
+    };
+    let mut ann = within(outlives).await;
     assert_eq!(log_in(&mut ann, "bob").await.error_code, code::SASL_AUTHENTICATION_FAILED, "it stays who it was");
     ann.send(12, &Request::Metadata(metadata::Request::default())).await;
     assert!(is_closed(&mut ann).await);

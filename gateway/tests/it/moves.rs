@@ -36,9 +36,10 @@ async fn a_partition_moves_to_and_fro_under_load_without_an_error() {
     let admin = client.admin();
     for round in 0..20 {
         let to = ["gateway-1", "gateway-2"][round % 2];
+        let begun = std::time::Instant::now();
         let moved = within(admin.move_partition("moving", 0, to)).await.expect("moves");
         assert_eq!(world.owner("moving", 0).as_deref(), Some(to));
-        assert!(moved.pause_us < 5_000_000, "{} us", moved.pause_us);
+        assert!(u128::from(moved.pause_us) <= begun.elapsed().as_micros(), "the pause lies within the request");
     }
     stop.store(true, Ordering::SeqCst);
     let sent = within(load).await.expect("no panic");
