@@ -52,23 +52,8 @@ fn resolve<'a>(field: &'a Value, root: &'a Value) -> &'a Value {
 
 /// The known name closest to a mistyped one, if one is close at all.
 pub fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let (distance, name) = names.map(|name| (edit_distance(word, name), name)).min()?;
+    let (distance, name) = names.map(|name| (strsim::levenshtein(word, name), name)).min()?;
     (distance <= word.len().max(name.len()) / 2).then_some(name)
-}
-
-fn edit_distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(row[j + 1] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]
