@@ -174,21 +174,21 @@ fn requests(apis: &[Api], random: &mut Random) -> bool {
     true
 }
 
-// Some thirty seconds each on one core.
+// A few seconds each on one core. CI adds a range that depends on the commit.
 
 #[test]
 fn core() {
-    run("core", 2_000_000, |random| requests(CORE, random));
+    run("core", 300_000, |random| requests(CORE, random));
 }
 
 #[test]
 fn groups() {
-    run("groups", 2_000_000, |random| requests(GROUPS, random));
+    run("groups", 300_000, |random| requests(GROUPS, random));
 }
 
 #[test]
 fn admin() {
-    run("admin", 2_000_000, |random| requests(ADMIN, random));
+    run("admin", 300_000, |random| requests(ADMIN, random));
 }
 
 /// Answers are decoded by tools and tests alone; they must bear lies all the same.

@@ -190,11 +190,11 @@ fn handle(mut batch: Batch, random: &mut Random) {
     assert_eq!(split(copy.freeze(), true).filter(Result::is_ok).count(), 2, "two behind one another are two");
 }
 
-/// Some twenty seconds on one core.
+/// A few seconds on one core. CI adds a range that depends on the commit.
 #[test]
 fn batches() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    let (first, count) = (number("ESKER_FUZZ_SEED").unwrap_or(0), number("ESKER_FUZZ_INPUTS").unwrap_or(450_000));
+    let (first, count) = (number("ESKER_FUZZ_SEED").unwrap_or(0), number("ESKER_FUZZ_INPUTS").unwrap_or(100_000));
     let mut taken = 0u64;
     for seed in first..first + count {
         let _rerun = Rerun(seed);
