@@ -3,25 +3,32 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use esker_kafka::{Api, RequestHeader};
-use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
+use tokio::time::Instant;
 
-/// Clients reconnect and repeat the request at once, so at most one warning is logged in this time.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+use crate::log_limit::LogLimit;
+
+/// Clients reconnect and repeat the request at once. Each address, API and version is logged once a minute, and at most this many.
+const WARNINGS_MAX: usize = 20;
 /// Higher numbers share the label `other`, which bounds the number of series.
 const KEY_LABEL_MAX: i16 = 127;
 const VERSION_LABEL_MAX: i16 = 20;
 
 /// Clones count into the same series.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Unsupported {
     requests: Family<[(&'static str, String); 2], Counter>,
-    warned: Arc<Mutex<Option<Instant>>>,
+    warnings: Arc<LogLimit>,
+}
+
+impl Default for Unsupported {
+    fn default() -> Self {
+        Self { requests: Family::default(), warnings: Arc::new(LogLimit::new(WARNINGS_MAX)) }
+    }
 }
 
 impl Unsupported {
@@ -38,12 +45,9 @@ impl Unsupported {
         let labels = [("api", api.clone()), ("version", label(header.version, VERSION_LABEL_MAX))];
         self.requests.get_or_create(&labels).inc();
 
-        let mut warned = self.warned.lock();
-        if warned.is_some_and(|at| at.elapsed() < WARNING_INTERVAL) {
+        if !self.warnings.admits(&format!("{} {api} {}", from.ip(), header.version), Instant::now()) {
             return;
         }
-        *warned = Some(Instant::now());
-        drop(warned);
         let supported = match known {
             Some(api) if api.has(header.version) => "none until `esker cluster finalize`".to_owned(),
             Some(api) => format!("{}-{}", api.versions().0, api.versions().1),

@@ -2,28 +2,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use esker_types::{TopicId, checksum};
-use regex_lite::{Regex, RegexBuilder};
 
 use super::super::out::Cx;
 use super::super::topics::Topics;
 use super::{Consumer, Member};
+use crate::pattern::whole_name;
 
 /// How often a group compares the topics with what it knows, at most.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
-/// Memory of a compiled pattern. Its language has no backtracking: matching takes linear time.
-const REGEX_SIZE_MAX: usize = 256 << 10;
 
 /// Different patterns of one group: each is matched with every topic when topics change.
 const PATTERNS_MAX: usize = 64;
-
-/// A pattern must fit a whole name.
-fn compile(pattern: &str) -> Result<Regex, String> {
-    RegexBuilder::new(&format!("^(?:{pattern})$"))
-        .size_limit(REGEX_SIZE_MAX)
-        .nest_limit(64)
-        .build()
-        .map_err(|error| format!("the pattern {pattern:?} does not work: {error}"))
-}
 
 /// Topics that members read: name, id, number of partitions.
 pub type Known = BTreeMap<String, (TopicId, u32)>;
@@ -144,7 +133,7 @@ impl Consumer {
         if self.patterns.len() >= PATTERNS_MAX {
             return Err(format!("the members of a group may use {PATTERNS_MAX} patterns, not more"));
         }
-        self.patterns.insert(pattern.to_owned(), compile(pattern)?);
+        self.patterns.insert(pattern.to_owned(), whole_name(pattern)?);
         Ok(())
     }
 
