@@ -10,7 +10,7 @@ use rustls::crypto::ring::cipher_suite;
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{AlertDescription, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
 use crate::config::Trust;
 use crate::error::Error;
@@ -89,17 +89,20 @@ fn describe(trust: &Trust) -> String {
 /// A failed handshake, if it failed over certificates.
 pub(crate) fn certificate_error(server: &str, trust: &Trust, failure: &quinn::ConnectionError) -> Option<Error> {
     let quinn::ConnectionError::TransportError(failure) = failure else { return None };
-    if !failure.reason.contains("certificate") {
+    // QUIC carries the TLS alert in the error code.
+    let is = |alert: AlertDescription| failure.code == quinn::TransportErrorCode::crypto(alert.into());
+    let why = if is(AlertDescription::UnknownCA) || is(AlertDescription::DecryptError) {
+        "it is of another CA"
+    } else if is(AlertDescription::CertificateExpired) {
+        "it has expired or is not valid yet"
+    } else if failure.reason.contains("certificate") {
+        // A wrong host name has no alert of its own; rustls' message lists the names that the certificate has.
+        &failure.reason
+    } else {
         return None;
-    }
-    let why = match &failure.reason {
-        reason if reason.contains("UnknownIssuer") || reason.contains("BadSignature") => "is of another CA",
-        reason if reason.contains("Expired") => "has expired",
-        reason if reason.contains("NotValidForName") => "is not for that host name",
-        reason => reason,
     };
     Some(Error::Certificate(format!(
-        "the certificate of {server} does not verify against {}: it {why}; {HINT}",
+        "the certificate of {server} does not verify against {}: {why}; {HINT}",
         describe(trust)
     )))
 }
