@@ -146,6 +146,8 @@ async fn transactions_outlive_gateways() {
         world.kill_gateway(name).await;
     }
     let (sure, unsure) = within(writing).await.expect("no panic");
+    // A commit is acknowledged before its markers are written. A new producer of the same id waits for them.
+    drop(teller(&client).await);
     let seen = within(read_all(&client, TOPIC, 0)).await;
     assert_eq!(seen, within(read_all(&client, TOPIC, 1)).await, "whole, and in the same order");
     let surely: Vec<_> = seen.iter().filter(|value| !unsure.contains(value)).cloned().collect();
