@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use esker_metadata_client::LOOK_EVERY;
 use esker_metadata_core::conditions::{Code, Finding, Late};
+use esker_types::Severity;
 use esker_types::condition::Spoken;
 use tokio_util::sync::CancellationToken;
 
@@ -46,6 +47,14 @@ fn look(gateway: &Gateway, late: &mut Late) -> Vec<Finding> {
     if behind >= BEHIND {
         let what = format!("{name} has a segment that has waited for {}", Spoken(behind));
         found.push(Finding::new(Code::BucketBehind, name, what));
+    }
+    let unreadable = gateway.bucket.as_ref().map(|bucket| bucket.findings.all()).unwrap_or_default();
+    metrics.unreadable_objects.set(unreadable.len() as i64);
+    for all in unreadable.chunk_by(|a, b| a.partition == b.partition) {
+        let worst = all.iter().find(|one| !one.is_redundant).unwrap_or(&all[0]);
+        let more = if all.len() > 1 { format!(" (and {} more)", all.len() - 1) } else { String::new() };
+        let finding = Finding::new(Code::ObjectUnreadable, &worst.name, format!("{worst}{more}")).next(worst.advice());
+        found.push(if worst.is_redundant { finding.severity(Severity::Warn) } else { finding });
     }
     let (answered, slow) = metrics.answered();
     if late.look(answered, slow) {

@@ -74,6 +74,8 @@ pub struct Metrics {
     pub throttled_ms: Counter,
     pub objects_deleted: Counter,
     pub objects_swept: Counter,
+    pub scrubbed_bytes: Counter,
+    pub unreadable_objects: Gauge,
     pub object_reads: Counter,
     pub object_read_failures: Counter,
 }
@@ -134,6 +136,8 @@ impl Metrics {
             throttled_ms "throttled_milliseconds" "Time that batches waited because bookies fill up while the bucket takes too little";
             objects_deleted "objects_deleted" "Objects and pages deleted from the bucket";
             objects_swept "objects_swept" "Objects and pages that nothing reached, deleted by the sweep";
+            scrubbed_bytes "scrubbed_bytes" "Bytes that the scrub read from the bucket and verified";
+            unreadable_objects "unreadable_objects" "Objects, blocks and manifest pages of this gateway's partitions that are known to be missing or corrupt";
             object_reads "object_reads" "Blocks of objects read for clients";
             object_read_failures "object_read_failures" "Blocks of objects that could not be read";
         }
@@ -216,6 +220,8 @@ impl Metrics {
             throttled_ms: Counter::default(),
             objects_deleted: Counter::default(),
             objects_swept: Counter::default(),
+            scrubbed_bytes: Counter::default(),
+            unreadable_objects: Gauge::default(),
             object_reads: Counter::default(),
             object_read_failures: Counter::default(),
         }

@@ -25,6 +25,7 @@ pub struct Pending(State);
 #[derive(Debug)]
 enum State {
     Ready(Bytes),
+    Failed(Error),
     Waiting(watch::Receiver<Outcome>),
 }
 
@@ -76,10 +77,14 @@ impl Pending {
         Self(State::Ready(bytes))
     }
 
+    pub(super) fn failed(error: Error) -> Self {
+        Self(State::Failed(error))
+    }
+
     /// Whether [`Pending::wait`] returns at once.
     pub fn is_ready(&self) -> bool {
         match &self.0 {
-            State::Ready(_) => true,
+            State::Ready(_) | State::Failed(_) => true,
             State::Waiting(result) => result.borrow().is_some(),
         }
     }
@@ -91,6 +96,7 @@ impl Pending {
     pub async fn wait(&mut self) -> Result<Bytes, Error> {
         match &mut self.0 {
             State::Ready(bytes) => Ok(bytes.clone()),
+            State::Failed(error) => Err(error.clone()),
             State::Waiting(result) => match result.wait_for(Option::is_some).await {
                 Ok(outcome) => outcome.clone().unwrap_or_else(|| Err(stopped())),
                 Err(_) => Err(stopped()),

@@ -5,6 +5,7 @@
 
 mod block;
 mod disk;
+mod failures;
 mod flight;
 mod metrics;
 mod pace;

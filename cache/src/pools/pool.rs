@@ -11,9 +11,11 @@ use foyer::{
 };
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::block::{BLOCK_MAX, Block, Want};
 use super::disk::Folder;
+use super::failures::Failures;
 use super::flight::{Flights, Lead, Pending};
 use super::metrics::{Counters, From, PoolMetrics};
 use super::pace::Pace;
@@ -40,6 +42,7 @@ struct Inner {
     config: PoolConfig,
     cache: HybridCache<super::BlockKey, Block>,
     flights: Flights,
+    failures: Failures,
     /// One permit for each KiB on its way from the store.
     fetch: Semaphore,
     pace: Pace,
@@ -88,6 +91,7 @@ impl Pool {
             name,
             cache,
             flights: Flights::default(),
+            failures: Failures::default(),
             fetch: Semaphore::new(permits.clamp(1, Semaphore::MAX_PERMITS)),
             pace: Pace::new(config.bytes_per_second.0),
             counters: metrics.of(name),
@@ -132,6 +136,11 @@ impl Pool {
         self.inner.counters.bad_totals()
     }
 
+    /// Whether a block was recently found missing or corrupt in the store.
+    pub fn has_recent_loss(&self) -> bool {
+        self.inner.failures.any_recent(Instant::now())
+    }
+
     /// One block.
     ///
     /// # Errors
@@ -164,6 +173,10 @@ impl Pool {
                 inner.counters.bad(From::Memory);
                 // The SSD holds the same bytes. Only the store has better ones, and they replace these.
                 fresh = true;
+            }
+            if let Some(error) = inner.failures.backing_off(&want.key, Instant::now()) {
+                pending.push(Pending::failed(error));
+                continue;
             }
             let (waiting, lead) = inner.flights.join(want.key);
             pending.push(waiting);
@@ -238,7 +251,10 @@ impl Pool {
             Ok(blocks) => blocks.into_iter(),
             Err(error) => {
                 inner.counters.fetching.dec_by(bytes as i64);
-                jobs.into_iter().for_each(|job| job.lead.finish(Err(error.clone())));
+                for job in jobs {
+                    inner.failures.note(job.want.key, Some(&error), Instant::now());
+                    job.lead.finish(Err(error.clone()));
+                }
                 return;
             }
         };
@@ -248,6 +264,7 @@ impl Pool {
                 inner.counters.served(From::Store, block.len());
                 inner.cache.insert(job.want.key, Block(block.clone()));
             }
+            inner.failures.note(job.want.key, result.as_ref().err(), Instant::now());
             job.lead.finish(result);
         }
         inner.counters.fetching.dec_by(bytes as i64);

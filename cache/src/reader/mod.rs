@@ -6,6 +6,7 @@
 mod index;
 mod scan;
 mod source;
+mod verify;
 
 use std::sync::Arc;
 

@@ -18,7 +18,7 @@ mod profile;
 mod rights;
 mod top;
 
-pub use bucket::{Bucket, Object, Recover};
+pub use bucket::{Bucket, DeclareLost, Object, Recover};
 pub use check::Check;
 pub use cluster::{Cluster, MetadataAdmin, Quorum, Reach, Way};
 pub use config::{Config, RoleName, Show};

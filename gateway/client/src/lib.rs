@@ -39,6 +39,7 @@ mod error;
 mod groups;
 mod identity;
 mod login;
+mod lost;
 mod member;
 mod pages;
 mod partitioner;

@@ -109,6 +109,8 @@ pub struct Reader {
     backoff: Backoff,
     /// Since when there is no stream.
     trouble_since: Option<Instant>,
+    /// Since when streams open and then end with a retriable error, without a push.
+    failing_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -147,6 +149,7 @@ impl Client {
             lost: Vec::new(),
             backoff: Backoff::new(u64::from(partition)),
             trouble_since: None,
+            failing_since: None,
         }
     }
 }
@@ -306,6 +309,10 @@ impl Reader {
             let error = RemoteError::of(&frame).map_err(|e| self.protocol(e.to_string()))?;
             return match self.judge(error) {
                 Opened::No(error) => Err(error),
+                Opened::Again(error) if error.class() == ErrorClass::Retry => {
+                    self.failing_since.get_or_insert_with(Instant::now);
+                    self.failing_since.take_if(|since| since.elapsed() > PATIENCE).map_or(Ok(()), |_| Err(error))
+                }
                 Opened::Yes | Opened::Again(_) => Ok(()),
             };
         }
@@ -315,6 +322,7 @@ impl Reader {
             return Err(self.protocol(format!("unexpected frame {} on a read stream", frame.opcode)));
         }
         self.backoff.reset();
+        self.failing_since = None;
         self.high_watermark = push.high_watermark;
         self.log_start = push.log_start;
         if let Some(lost) = push.lost.filter(|lost| self.config.skip_lost && Some(lost.to) > self.next) {
@@ -339,6 +347,9 @@ impl Reader {
     async fn reopen(&mut self) -> Result<(), ReadError> {
         if self.config.history.is_some() && self.enter_history().await {
             return Ok(());
+        }
+        if self.failing_since.is_some() {
+            self.backoff.wait().await;
         }
         let since = *self.trouble_since.get_or_insert_with(Instant::now);
         if let Some(near) = self.config.near.take() {

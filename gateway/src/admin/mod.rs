@@ -12,6 +12,7 @@ mod caller;
 mod changes;
 pub mod cluster;
 pub mod configs;
+pub mod declare_lost;
 pub mod force_close;
 pub mod groups;
 pub mod locate;

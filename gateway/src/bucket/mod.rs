@@ -2,12 +2,14 @@
 
 mod claim;
 mod entries;
+mod unreadable;
 
 use esker_cache::{Pools, Reader, Store};
 use esker_types::ClusterId;
 use prometheus_client::registry::Registry;
 
 pub use entries::object_entries;
+pub use unreadable::{Findings, Unreadable};
 
 use crate::config::ObjectsConfig;
 
@@ -17,6 +19,7 @@ pub struct Bucket {
     pub store: Store,
     pub reader: Reader,
     pub cluster: ClusterId,
+    pub findings: Findings,
     pools: Pools,
 }
 
@@ -35,7 +38,7 @@ impl Bucket {
             Store::open(&config.url, config.cache.store.clone(), esker_cache::store::StoreMetrics::register(registry))?;
         let pools = Pools::open(&config.cache, &esker_cache::pools::PoolMetrics::register(registry)).await?;
         let reader = Reader::new(store.clone(), pools.clone(), cluster, config.cache.index_memory);
-        Ok(Some(Self { store, reader, cluster, pools }))
+        Ok(Some(Self { store, reader, cluster, findings: Findings::default(), pools }))
     }
 
     /// Bytes of blocks, and of decoded pages and footers, in memory.

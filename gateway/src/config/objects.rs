@@ -41,6 +41,11 @@ pub struct ObjectsConfig {
     pub sweep_age: Interval,
     /// How often one gateway looks through the whole bucket for what nothing reaches. 0: never by itself.
     pub sweep_interval: Interval,
+    /// Pause between scrub passes, which check that the objects and manifest pages of this gateway's partitions exist. A second
+    /// pass verifies every checksum and pauses seven times as long. 0 disables the scrub.
+    pub scrub_interval: Interval,
+    /// Bytes per second that each scrub pass reads from the bucket. A request counts as at least 128 KiB.
+    pub scrub_rate: ByteCount,
     /// Memory for keys of records while topics are compacted. A pass over more keys than it holds, 3.9 million for 128 MiB, goes on in
     /// the next one.
     pub clean_memory: ByteCount,
@@ -65,6 +70,8 @@ pub struct ObjectsConfig {
 /// Well above the time that an upload and its commit may take together.
 const SWEEP_AGE_MIN: Duration = Duration::from_secs(3_600);
 
+const SCRUB_RATE_MIN: ByteCount = ByteCount::kib(64);
+
 /// Less would make many passes of each.
 const CLEAN_MEMORY_MIN: ByteCount = ByteCount::mib(1);
 const CLEAN_MEMORY_MAX: ByteCount = ByteCount::gib(64);
@@ -88,6 +95,8 @@ impl Default for ObjectsConfig {
             retention_interval: Interval::secs(60),
             sweep_age: Interval::secs(86_400),
             sweep_interval: Interval::secs(6 * 3_600),
+            scrub_interval: Interval::secs(86_400),
+            scrub_rate: ByteCount::mib(1),
             clean_memory: ByteCount::mib(128),
             retry_max: Interval::secs(60),
             evict_from: 75,
@@ -137,6 +146,12 @@ impl ObjectsConfig {
             return Err(format!(
                 "objects.clean-memory is {}: must be between {CLEAN_MEMORY_MIN} and {CLEAN_MEMORY_MAX}",
                 self.clean_memory
+            ));
+        }
+        if self.scrub_rate < SCRUB_RATE_MIN {
+            return Err(format!(
+                "objects.scrub-rate is {}: must be at least {SCRUB_RATE_MIN}; objects.scrub-interval = 0s disables the scrub",
+                self.scrub_rate
             ));
         }
         if self.sweep_age.0 < SWEEP_AGE_MIN {

@@ -14,8 +14,8 @@ use esker_types::{ErrorCode, Frame, opcode};
 use super::connection::Client;
 use super::frames::{FrameReader, FrameWriter, StreamError};
 use crate::admin::{
-    Caller, about, bill, bucket, cluster, force_close, locate, metadata, moves, nodes, partitions, quorum, segments,
-    usage,
+    Caller, about, bill, bucket, cluster, declare_lost, force_close, locate, metadata, moves, nodes, partitions,
+    quorum, segments, usage,
 };
 
 /// Answers one after the other, until the client is done.
@@ -82,6 +82,7 @@ async fn answer(caller: Caller<'_>, client_id: &str, frame: &Frame) -> Option<Fr
         opcode::client::CALL_FINALIZE => call!(quorum::finalize),
         opcode::client::CALL_FORCE_CLOSE => call!(force_close::force_close),
         opcode::client::CALL_PLAN_FORCE_CLOSE => call!(force_close::plan),
+        opcode::client::CALL_DECLARE_LOST => call!(declare_lost::declare_lost),
         opcode::client::CALL_SWEEP_BUCKET => call!(bucket::sweep),
         opcode::client::CALL_LOCATE => call!(locate::locate),
         opcode::client::CALL_LIST_GROUPS => call!(groups::list),

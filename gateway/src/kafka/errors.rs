@@ -69,6 +69,8 @@ pub fn read(error: &ErrorInfo) -> i16 {
             | ErrorCode::UnknownTopicId
             | ErrorCode::FencedEpoch
             | ErrorCode::UnknownEpoch
+            // An object is missing or corrupt. Clients report this code; they would retry KAFKA_STORAGE_ERROR forever.
+            | ErrorCode::CorruptBatch
             // Of DeleteRecords.
             | ErrorCode::PolicyViolation),
         ) => error.kafka(),

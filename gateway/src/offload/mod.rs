@@ -9,6 +9,7 @@ mod copies;
 mod copy;
 mod delete;
 mod progress;
+mod scrub;
 mod share;
 mod spell;
 mod survey;
@@ -148,6 +149,7 @@ pub async fn run(
             () = &mut claiming, if !ours => {
                 ours = true;
                 driver.tasks.spawn(sweep::run(gateway.clone(), bucket.clone(), cancel.clone()));
+                driver.tasks.spawn(scrub::run(driver.work.clone(), cancel.clone()));
             }
             Some(one) = finished.recv() => driver.settle(one),
             () = changed(&gateway, seen, pause) => {}

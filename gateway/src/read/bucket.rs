@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use esker_cache::{For, Kind, Reader, Scan, Start};
+use esker_cache::{For, Reader, Scan, Start};
 use esker_metadata_core::{ObjectPlace, RootPlace};
 use esker_types::error::ErrorInfo;
 use esker_types::transactions::Aborted;
@@ -141,10 +141,6 @@ impl BucketCursor {
 
 fn failed(gateway: &Gateway, error: &esker_cache::Error) -> ReadError {
     gateway.metrics.object_read_failures.inc();
-    if error.kind == Kind::Damaged {
-        tracing::error!(%error, "an object is damaged");
-        gateway.metrics.alarms.inc();
-    }
     // Acked records are somewhere: a reason to wait, never "not there" (R15).
     ErrorInfo::new(ErrorCode::OffsetNotAvailable, error.to_string())
 }

@@ -4,6 +4,7 @@
 mod aborted;
 mod before_loss;
 mod bucket;
+mod check;
 mod cold;
 mod cut;
 mod epoch;
@@ -14,6 +15,7 @@ mod position;
 mod time;
 
 pub use aborted::{aborted_in, aborted_of, closed_end, decided_end};
+pub use check::{Checked, Checker, Depth};
 pub use cold::ColdReader;
 pub use cut::{Cut, cut, gap_before, records};
 pub use epoch::end_of_epoch;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use esker_types::Offset;
 use esker_wire::batch::split;
 
+use super::check::explain;
 use super::{Chunk, ColdReader, ReadError, Source};
 use crate::gateway::Gateway;
 use crate::partition::Handle;
@@ -43,7 +44,11 @@ impl PartitionReader {
         let cold = self.cold.get_or_insert_with(|| Box::new(ColdReader::new(gateway.clone(), handle.clone())));
         let chunk = cold.read(span.start).await;
         self.source = cold.source();
-        chunk
+        match chunk {
+            // Boxed, so that the futures of ordinary reads stay small.
+            Err(error) => Err(Box::pin(explain(gateway, handle, span.start, error)).await),
+            chunk => chunk,
+        }
     }
 
     /// The next entries in `span`. What is lost for good is passed over, as consumers pass over the gaps of compaction. None:

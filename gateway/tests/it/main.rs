@@ -46,5 +46,6 @@ mod produce;
 mod tenant_isolation;
 mod tokens;
 mod transactions;
+mod unreadable_objects;
 mod usage;
 mod world;

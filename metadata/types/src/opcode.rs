@@ -64,6 +64,7 @@ pub mod client {
     pub const CALL_ADD_VOTER: u16 = 160;
     pub const CALL_REMOVE_VOTER: u16 = 161;
     pub const CALL_FINALIZE: u16 = 162;
+    pub const CALL_DECLARE_LOST: u16 = 180;
 }
 
 /// To bookies, 200-299.

@@ -10,7 +10,7 @@ use esker_types::{ClusterId, Epoch, ObjectKey, Offset, PageKey, PartitionId, Wal
 use super::page::{
     Buried, BuriedObject, BuriedPage, BuriedTree, Grave, Inner, Leaf, LeafEntry, Page, PageRef, RootPage, encode_page,
 };
-use super::{GRAVES_MAX, INNER_MAX, LEAF_MAX, Need, Pages, ROOT_MAX, TRIM_MIN, root_page};
+use super::{GRAVES_MAX, INNER_MAX, LEAF_MAX, Need, Pages, ROOT_MAX, Remove, TRIM_MIN, root_page};
 
 /// Gives out names of pages, each once.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +38,8 @@ pub struct Edit {
     pub emptied: Vec<Grave>,
     /// An object that takes the place of several.
     pub replace: Option<Replace>,
+    /// Pages that are missing or corrupt.
+    pub remove: Option<Remove>,
     /// How far compaction came. None: as before.
     pub cleaned: Option<Vec<Cleaned>>,
     /// The clock of the metadata, for new graves.
@@ -70,9 +72,11 @@ pub(super) struct Draft<'a, P> {
 
 /// Makes the next version of the manifest at `old`; none of it is written yet.
 pub fn edit(old: Option<&RootPlace>, change: &Edit, names: &mut PageNames, pages: &impl Pages) -> Result<Edited, Need> {
-    let held = old.map(|place| root_page(place, pages)).transpose()?;
+    let readable = old.filter(|_| !matches!(change.remove, Some(Remove::Root)));
+    let held = readable.map(|place| root_page(place, pages)).transpose()?;
+    let (ver, folded_to) = old.map_or((0, 0), |old| (old.ver, old.folded_to));
     let (children, graveyard, cleaned) = (Vec::new(), Vec::new(), Vec::new());
-    let empty = RootPage { ver: 0, folded_to: 0, height: 0, children, graveyard, cleaned };
+    let empty = RootPage { ver, folded_to, height: 0, children, graveyard, cleaned };
     let mut root = match held.as_deref() {
         Some(Page::Root(root)) => root.clone(),
         _ => empty,
@@ -81,6 +85,9 @@ pub fn edit(old: Option<&RootPlace>, change: &Edit, names: &mut PageNames, pages
     let emptied: BTreeSet<(u64, String)> = change.emptied.iter().map(grave_id).collect();
     root.graveyard.retain(|grave| !emptied.contains(&grave_id(grave)));
     let mut draft = Draft { names, pages, written: Vec::new(), graves: Vec::new(), now: change.now, ver: root.ver };
+    if let Some(Remove::Pages(range)) = &change.remove {
+        root.children = draft.without(&root.children, root.height, range)?;
+    }
     if let Some(replace) = &change.replace {
         draft.replace(&mut root, replace)?;
     }

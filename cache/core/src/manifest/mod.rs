@@ -15,6 +15,7 @@ mod edit;
 mod find;
 mod loaded;
 mod page;
+mod remove;
 mod replace;
 
 pub use edit::{Edit, Edited, PageNames, Replace, edit, worth_trimming};
@@ -24,6 +25,7 @@ pub use page::{
     Buried, BuriedObject, BuriedPage, BuriedTree, Grave, Inner, Leaf, LeafEntry, Page, PageRef, RootPage, decode_page,
     encode_page, root_ref,
 };
+pub use remove::Remove;
 
 use std::sync::Arc;
 

@@ -344,7 +344,9 @@ impl<R: Rules> Tier<R> {
         };
         let mut upto_n = record.copies_from;
         for row in info.chain.iter().filter(|row| row.segment.n >= record.copies_from && row.segment.n < last) {
-            let dead = row.end_offset <= record.log_start;
+            // An object that was declared lost cannot pass the second read.
+            let is_lost = row.object.is_some() && record.has_lost(row.base_offset..row.end_offset);
+            let dead = row.end_offset <= record.log_start || is_lost;
             let Some(place) = row.object.as_ref().filter(|_| !dead) else {
                 if dead {
                     continue;

@@ -197,6 +197,14 @@ fn trees_grow_levels_and_lose_them_at_the_left_edge() {
         let found = segment_at(&root, n as i64 * 10, &|of: &PageRef| bucket.get(of)).unwrap().unwrap();
         assert_eq!(found.n, n);
     }
+    // An unreadable leaf below an inner page is removed; its neighbours stay.
+    let Page::Inner(inner) = &*bucket.get(&root.children[0]).unwrap() else { panic!("an inner page") };
+    let leaf = inner.children[3].clone();
+    bucket.stored.remove(&leaf.key);
+    bucket.edit(&Edit { remove: Some(Remove::Pages(leaf.base_offset..leaf.end_offset)), ..Edit::default() });
+    let found =
+        |offset| first_at_or_after(&root_of(&bucket), offset, &|of: &PageRef| bucket.get(of)).unwrap().unwrap().n;
+    assert_eq!((found(leaf.base_offset - 1), found(leaf.base_offset)), (leaf.first_n - 1, leaf.last_n + 1));
     fold(&mut bucket, at + 1, at + 5);
     bucket.edit(&Edit { log_start: at as i64 * 10, ..Edit::default() });
     assert_eq!(all(&bucket), (at..=at + 5).collect::<Vec<_>>());

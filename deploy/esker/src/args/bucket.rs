@@ -30,6 +30,10 @@ pub enum Bucket {
         #[command(flatten)]
         output: Output,
     },
+    /// Declare offsets lost whose objects are missing or corrupt, so that consumers read past them. Reads the objects of the
+    /// range, lists the unreadable offsets, and asks for confirmation. Readable offsets are never declared lost.
+    /// Example: esker bucket declare-lost logs/0 --from 1000 --to 2000
+    DeclareLost(DeclareLost),
     /// Try reading, writing, conditional creation, ranged reads, uploads in parts and deleting, each by name.
     /// Example: esker bucket check file:///srv/esker
     Check {
@@ -38,6 +42,28 @@ pub enum Bucket {
         #[command(flatten)]
         output: Output,
     },
+}
+
+#[derive(Args)]
+pub struct DeclareLost {
+    #[arg(value_name = "TOPIC/PARTITION")]
+    pub partition: String,
+    /// Start the check at this offset
+    #[arg(long, value_name = "OFFSET", default_value_t = 0)]
+    pub from: i64,
+    /// End the check before this offset [default: the end of the partition]
+    #[arg(long, value_name = "OFFSET")]
+    pub to: Option<i64>,
+    /// List the unreadable offsets and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub connect: Connect,
+    #[command(flatten)]
+    pub output: Output,
 }
 
 #[derive(Subcommand)]

@@ -14,6 +14,7 @@ pub async fn run(command: Bucket) -> Result<()> {
     match command {
         Bucket::Setup { url, output } => setup(&url, output.json).await,
         Bucket::Check { url, output } => check(&url, output.json).await,
+        Bucket::DeclareLost(args) => super::declare_lost::run(args).await,
         Bucket::Sweep { dry_run, connect, output } => sweep(dry_run, &connect, output.json).await,
     }
 }

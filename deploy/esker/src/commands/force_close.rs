@@ -71,7 +71,7 @@ fn agree(partition: &str) -> Result<()> {
     Ok(())
 }
 
-fn ask(question: &str) -> Result<String> {
+pub(super) fn ask(question: &str) -> Result<String> {
     eprint!("{question}");
     std::io::stderr().flush()?;
     let mut answer = String::new();

@@ -9,6 +9,7 @@ mod connect;
 pub mod console;
 pub mod consume;
 pub mod debug;
+mod declare_lost;
 mod drain;
 mod events;
 mod force_close;

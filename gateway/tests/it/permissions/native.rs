@@ -210,6 +210,8 @@ fn cluster_rows() -> Vec<Row<Frame>> {
             call(op::CALL_FORCE_CLOSE, ForceClose { partition: partition(f), accept_data_loss: true })
         })
         .fails_with(Precondition),
+        row("Alter:Cluster", Nothing, |_| call(op::CALL_DECLARE_LOST, DeclareLost::default()))
+            .fails_with(InvalidRequest),
         row("Alter:Cluster", Nothing, |_| call(op::CALL_SWEEP_BUCKET, SweepBucket::default()))
             .fails_with(InvalidRequest),
         row("Describe:Cluster", Nothing, |_| call(op::CALL_LIST_USERS, ListUsers::default())),

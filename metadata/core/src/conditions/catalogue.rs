@@ -9,6 +9,7 @@ pub enum Code {
     QuorumLost,
     NoOwner,
     LastCopy,
+    ObjectUnreadable,
     DiskFull,
     Throttling,
     Certificate,
@@ -49,7 +50,7 @@ const fn secs(n: u64) -> Duration {
 const MINUTE: u64 = 60;
 
 /// In the order of [`Code`].
-const CATALOGUE: [Entry; 17] = [
+const CATALOGUE: [Entry; 18] = [
     Entry {
         code: Code::WritesBlocked,
         name: "writes-blocked",
@@ -91,6 +92,16 @@ const CATALOGUE: [Entry; 17] = [
         // A bookie may be restarted.
         begins_after: secs(MINUTE),
         ends_after: secs(5),
+    },
+    Entry {
+        code: Code::ObjectUnreadable,
+        name: "object-unreadable",
+        severity: Page,
+        title: "OBJECT MISSING OR CORRUPT",
+        harm: "consumers fail at its offsets, unless bookies still have the records",
+        next: "Restore the object in the bucket, or run `esker bucket declare-lost`",
+        begins_after: secs(0),
+        ends_after: secs(0),
     },
     Entry {
         code: Code::DiskFull,

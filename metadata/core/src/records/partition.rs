@@ -161,6 +161,11 @@ impl PartitionRecord {
         self.open.as_ref().map(|open| open.n).or(self.last.as_ref().map(|last| last.n))
     }
 
+    /// Whether any of these offsets was declared lost.
+    pub fn has_lost(&self, offsets: std::ops::Range<Offset>) -> bool {
+        self.lost.iter().any(|lost| lost.from < offsets.end && offsets.start < lost.to)
+    }
+
     pub fn open_id(&self) -> Option<SegmentId> {
         self.open.as_ref().map(|open| SegmentId { partition: self.id, n: open.n })
     }

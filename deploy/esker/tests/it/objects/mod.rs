@@ -4,6 +4,7 @@ mod bucket;
 mod faults;
 mod full;
 mod kill;
+mod lost;
 mod owner;
 mod replay;
 mod shared;
