@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use esker_client::{Client, ReadError, ReaderConfig, Start};
 use esker_kafka::{code, fetch};
-use esker_metadata_core::ExpireSession;
+use esker_metadata_core::{ExpireSession, GatewayRecord, RegisterGateway};
+use esker_types::BootId;
 use esker_wire::batch::{DecodeLimits, Record, split};
 
 use crate::kafka_client::{Kafka, fetch_of};
@@ -85,16 +86,29 @@ pub async fn roll(world: &World, client: &Client, topic: &str) {
 
 /// Kills all gateways at once, so that none takes over from another.
 pub fn kill_gateways(world: &mut World) {
-    let sessions: Vec<_> = world.gateways.keys().map(|name| world.session(name)).collect();
-    std::mem::take(&mut world.gateways).into_values().for_each(|running| running.cancel.cancel());
-    world.store.apply(sessions.into_iter().map(|session| ExpireSession { session }.into()).collect());
+    let killed = std::mem::take(&mut world.gateways);
+    killed.values().for_each(|running| running.cancel.cancel());
+    for name in killed.keys() {
+        let expire = || ExpireSession { session: world.session(name) }.into();
+        // A cancelled task is polled once more. Registering another boot keeps it from opening a new session.
+        let GatewayRecord { addresses, zone, version, .. } =
+            world.store.inspect(|state| GatewayRecord::clone(state.gateway_by_name(name).expect("registered")));
+        let register = RegisterGateway { name: name.clone(), boot: BootId([0xff; 16]), addresses, zone, version };
+        world.store.apply(vec![expire(), register.into()]);
+        world.store.apply(vec![expire()]);
+    }
 }
 
-pub async fn eventually(is_so: impl AsyncFn() -> bool) {
-    within(async {
+/// Polls until the condition holds. A timeout names the caller.
+#[track_caller]
+pub fn eventually(is_so: impl AsyncFn() -> bool) -> impl Future<Output = ()> {
+    let caller = std::panic::Location::caller();
+    let poll = async move {
         while !is_so().await {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-    })
-    .await;
+    };
+    async move {
+        tokio::time::timeout(Duration::from_secs(60), poll).await.unwrap_or_else(|_| panic!("timeout at {caller}"))
+    }
 }

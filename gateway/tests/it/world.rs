@@ -159,7 +159,8 @@ impl World {
         config.quic.listen = "127.0.0.1:0".to_owned();
         config.quic.cert = self.path("cert.pem");
         config.quic.key = self.path("key.pem");
-        config.internal.listen = format!("inproc:{name}");
+        // A killed gateway of the same name releases its address asynchronously.
+        config.internal.listen = format!("inproc:{name}-{}", self.boots);
         change(&mut config);
         let mut registry = Registry::default();
         let view = View::follow(&self.store, news.clone());
