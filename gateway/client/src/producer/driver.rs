@@ -528,7 +528,8 @@ async fn compress(builder: BatchBuilder, stamp: Option<esker_wire::batch::Produc
 
 #[cfg(test)]
 mod tests {
-    use esker_types::BootId;
+    use esker_types::hello::Hello;
+    use esker_types::{BootId, Role};
     use esker_wire::batch::Compression;
 
     use super::super::window::Identity;
@@ -542,7 +543,8 @@ mod tests {
     /// Of a producer whose gateway is never asked.
     fn driver() -> Driver {
         let config = ClientConfig::new(["127.0.0.1:1"], Trust::Insecure);
-        let pool = Pool::new((config, None), tls::config(&Trust::Insecure, None).expect("TLS"), BootId([1; 16]));
+        let hello = Hello::new(Role::Client, None, &config.name, BootId([1; 16]));
+        let pool = Pool::new((config, None), tls::config(&Trust::Insecure, None).expect("TLS"), hello);
         let client = Client { cluster: Arc::new(Cluster::new(pool)) };
         let shared = Arc::new(Shared::new(client, ProducerConfig::default(), None, 0));
         let accumulator = Arc::new(Accumulator::new(Compression::None, 1 << 20));
