@@ -33,7 +33,7 @@ impl Rule {
                 return Ok(rules);
             }
             rules.push(Self::parse(&mut rest)?);
-            if !rest.trim_start().chars().next().is_none_or(|c| c == ',') {
+            if rest.trim_start().chars().next().is_some_and(|c| c != ',') {
                 return Err(format!("unexpected {rest:?} after a rule: only L, U or a comma can follow"));
             }
         }

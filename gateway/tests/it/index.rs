@@ -80,7 +80,7 @@ impl Log {
     /// One compressed batch. The key of a record is its timestamp.
     async fn append(&mut self, timestamps: &[i64]) {
         let mut builder = BatchBuilder::new(Compression::Zstd, 1_024);
-        timestamps.iter().for_each(|time| _ = builder.push(*time, Some(&time.to_be_bytes()), Some(b"value"), &[]));
+        timestamps.iter().for_each(|time| builder.push(*time, Some(&time.to_be_bytes()), Some(b"value"), &[]));
         let stored = self.leader().await.produce(9, TOPIC, 0, builder.build(None).into_bytes()).await;
         assert_eq!((stored.error_code, stored.base_offset), (code::NONE, self.timestamps.len() as i64));
         self.timestamps.extend(timestamps);

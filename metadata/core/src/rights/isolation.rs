@@ -90,8 +90,9 @@ impl State {
         }
 
         let is_own = by.name.strip_prefix(USER) == Some(name);
+        let changes_password = !(change.credentials.is_empty() && change.without.is_empty());
         let gains_control = row.is_none_or(|row| row.deleted || (row.disabled && change.disabled == Some(false)))
-            || (!is_own && !(change.credentials.is_empty() && change.without.is_empty()));
+            || (changes_password && !is_own);
         let reaches_outside = is_named(Permission::Allow, USER, name)
             || old.iter().any(|group| is_named(Permission::Allow, GROUP, group));
         if gains_control && reaches_outside {
