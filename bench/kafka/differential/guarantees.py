@@ -11,6 +11,8 @@ from world import World
 
 # Timestamps that a broker sets come from the clock of this machine. This allows for a broker that caches the time.
 CLOCK_SLACK_MS = 2_000
+# In a producer snapshot: for the header, and for each producer.
+SNAPSHOT_BYTES_MAX = 160
 
 
 def check(world: World, partition: Partition, kafka: Snapshot, esker: Snapshot) -> None:
@@ -81,7 +83,11 @@ def exceeded_size(world: World, partition: Partition, record: Record, esker: Sna
     # A restore may have lost the bytes that made the partition exceed its limit.
     if any(offset > record.offset for offset in partition.lost):
         return True
-    sizes = [segment.size for segment in world.console.segments(partition.esker) if segment.end > esker.start]
+    live = [segment for segment in world.console.segments(partition.esker) if segment.end > max(esker.start, segment.base)]
+    sizes = [segment.size for segment in live]
+    if all(segment.closed for segment in live):
+        # An open segment without records counts with its producer snapshot, which a new leader does not keep.
+        sizes.append(SNAPSHOT_BYTES_MAX * (1 + len({each.producer for each in partition.history} - {-1})))
     if sum(sizes) < min(limits):
         raise Failure("retention keeps fewer bytes than configured", f"segments of {sizes} bytes from offset {esker.start}")
     return True
@@ -100,7 +106,7 @@ def compaction_may_remove(world: World, partition: Partition, kafka: Snapshot, r
     # A tombstone goes after `delete.retention.ms`, and never before the values that it deletes.
     deletes = [offset for offset, each in present.items()
                if offset < record.offset and each.key == record.key and each.value is not None and offset not in partition.aborted]
-    return record.value is None and not deletes and any(cleaning.drops_tombstones for cleaning in cleanings)
+    return record.value is None and not deletes and any(cleaning.drops_tombstones for cleaning in partition.cleanings_of(record.offset))
 
 
 def is_superseded(partition: Partition, record: Record, below: int) -> bool:
