@@ -106,6 +106,9 @@ class Runner:
         with multiprocessing.get_context("fork").Pool(min(self.clusters, len(batches))) as pool:
             for outcomes in pool.imap_unordered(self.run_batch, batches):
                 yield from outcomes
+            # Leaving the block would send SIGTERM, which a Python handler misses if the worker is about to wait for a task.
+            pool.close()
+            pool.join()
 
     def run_batch(self, batch: list[tuple[int, Script]]) -> list[tuple[int, Outcome]]:
         directory = Path(tempfile.mkdtemp(prefix="cluster-", dir=self.directory))
