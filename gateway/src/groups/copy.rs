@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use esker_cache::{Class, Error, Kind};
+use esker_cache::{Class, Error, Kind, Store};
 use esker_cache_core::groups::{COPY_MAX, CopyName};
 use esker_gateway_core::groups::{Coordinator, Fetch, Fetched, Request, Response};
 use esker_types::{Epoch, ErrorCode, PartitionId, checksum};
@@ -117,7 +117,7 @@ pub async fn take_over(gateway: &Gateway, partition: PartitionId, coordinator: &
     let mut copied = Vec::new();
     if let Some(bucket) = &gateway.bucket {
         for name in copies(bucket, partition).await? {
-            match read(bucket, &name).await {
+            match read(&bucket.store, &name).await {
                 Ok(offsets) => {
                     copied = offsets;
                     tracing::info!(%partition, %name, groups = copied.len(), "consumer groups go on from a copy of their offsets");
@@ -143,9 +143,13 @@ async fn copies(bucket: &Bucket, partition: PartitionId) -> Result<Vec<CopyName>
     Ok(names)
 }
 
-async fn read(bucket: &Bucket, name: &CopyName) -> Result<Vec<(String, Vec<Fetched>)>, Error> {
+async fn read(store: &Store, name: &CopyName) -> Result<Vec<(String, Vec<Fetched>)>, Error> {
     let damaged = |why: String| Error::new(Kind::Damaged, "read", name.to_string(), why);
-    let bytes = bucket.store.read_whole(&name.to_string(), COPY_MAX, CLASS).await?;
+    // A coordinator without offsets writes an empty object, of which no range can be read.
+    if store.size(&name.to_string(), CLASS).await? == 0 {
+        return Ok(Vec::new());
+    }
+    let bytes = store.read_whole(&name.to_string(), COPY_MAX, CLASS).await?;
     let mut groups = Vec::new();
     for batch in split(bytes, true) {
         let records = batch.and_then(|batch| batch.records(DecodeLimits::default()));
@@ -162,4 +166,21 @@ async fn read(bucket: &Bucket, name: &CopyName) -> Result<Vec<(String, Vec<Fetch
 pub(crate) fn committed(found: Fetched) -> CommittedOffset {
     let Fetched { topic, partition, offset, leader_epoch, metadata, .. } = found;
     CommittedOffset { topic, partition, offset, leader_epoch, metadata }
+}
+
+#[cfg(test)]
+mod tests {
+    use esker_cache::StoreConfig;
+    use esker_cache::store::StoreMetrics;
+
+    use super::*;
+
+    /// If it counted as damaged, an older backup would bring deleted groups back.
+    #[tokio::test]
+    async fn an_empty_backup_holds_no_offsets_and_is_not_damaged() {
+        let store = Store::open("memory:", StoreConfig::default(), StoreMetrics::default()).expect("opens");
+        let name = CopyName { partition: PartitionId(7), incarnation: 0, epoch: Epoch(1), end: 9 };
+        store.put(&name.to_string(), Bytes::new(), CLASS).await.expect("written");
+        assert!(read(&store, &name).await.expect("readable").is_empty());
+    }
 }
