@@ -33,6 +33,9 @@ TOPICS: dict[str, tuple[int, dict[str, str]]] = {
     "accounts": (2, {"segment.bytes": "2048"}),
     # The same as balances, on bookies alone.
     "shelf": (1, {"cleanup.policy": "compact", "segment.bytes": "4096", "min.cleanable.dirty.ratio": "0.01", "esker.offload": "false"}),
+    # Compacted to the end, the newest closed segment included: in the bucket, and on bookies alone.
+    "prompt": (1, {"cleanup.policy": "compact", "max.compaction.lag.ms": "2000"}),
+    "prompt-shelf": (1, {"cleanup.policy": "compact", "max.compaction.lag.ms": "2000", "esker.offload": "false"}),
 }
 # Everything that goes to the bucket does so at once: objects of one segment and of several, folded pages, offsets of groups.
 SETTINGS = [
@@ -82,6 +85,9 @@ def fill(kafka: str) -> None:
         producer.produce("open", codec.encode())
         producer.produce("table", codec.encode(), "key")
         producer.produce("deleted", b"gone")
+        for topic in ("prompt", "prompt-shelf"):
+            for key in (codec, "replaced", "replaced"):
+                producer.produce(topic, codec.encode(), key)
         producer.flush(30)
         time.sleep(1)
     producer = Producer({"bootstrap.servers": kafka, "batch.num.messages": 5})
@@ -160,6 +166,9 @@ def main() -> None:
                 subprocess.run([esker, "acl", word, "User:bob", "read", resource], env=environment, check=True)
             group = ["user", "set", "tim", "--new-password-file", str(password), "--tenant", "north", "--groups", "ops"]
             for what in (group, ["quota", "set", "--for-tenant", "north", "producer_byte_rate=10MB", "controller_mutation_rate=5"]):
+                subprocess.run([esker, *what], env=environment, check=True)
+            # A deleted user leaves a tombstone.
+            for what in (["user", "set", "eve", "--new-password-file", str(password)], ["user", "delete", "eve"]):
                 subprocess.run([esker, *what], env=environment, check=True)
             # Segments are folded, copies of the metadata and of the groups' offsets made, and compaction is done.
             passes = -1.0
