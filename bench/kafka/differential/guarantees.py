@@ -83,11 +83,13 @@ def exceeded_size(world: World, partition: Partition, record: Record, esker: Sna
     # A restore may have lost the bytes that made the partition exceed its limit.
     if any(offset > record.offset for offset in partition.lost):
         return True
-    live = [segment for segment in world.console.segments(partition.esker) if segment.end > max(esker.start, segment.base)]
+    segments = world.console.segments(partition.esker)
+    live = [segment for segment in segments if segment.end > max(esker.start, segment.base)]
     sizes = [segment.size for segment in live]
     if all(segment.closed for segment in live):
         # An open segment without records counts with its producer snapshot, which a new leader does not keep.
-        sizes.append(SNAPSHOT_BYTES_MAX * (1 + len({each.producer for each in partition.history} - {-1})))
+        estimate = SNAPSHOT_BYTES_MAX * (1 + len({each.producer for each in partition.history} - {-1}))
+        sizes.append(max([estimate, *(segment.size for segment in segments if not segment.closed)]))
     if sum(sizes) < min(limits):
         raise Failure("retention keeps fewer bytes than configured", f"segments of {sizes} bytes from offset {esker.start}")
     return True
