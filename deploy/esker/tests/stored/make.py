@@ -86,8 +86,8 @@ def fill(kafka: str) -> None:
         producer.produce("table", codec.encode(), "key")
         producer.produce("deleted", b"gone")
         for topic in ("prompt", "prompt-shelf"):
-            for key in (codec, "replaced", "replaced"):
-                producer.produce(topic, codec.encode(), key)
+            for name in (codec, "replaced", "replaced"):
+                producer.produce(topic, codec.encode(), name)
         producer.flush(30)
         time.sleep(1)
     producer = Producer({"bootstrap.servers": kafka, "batch.num.messages": 5})
