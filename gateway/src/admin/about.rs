@@ -12,7 +12,7 @@ use esker_types::{ErrorCode, GatewayId, Role, opcode};
 use esker_wire::native::GetAboutNode;
 
 use super::Caller;
-use crate::auth::Resource;
+use crate::security::auth::Resource;
 
 /// For the node to answer.
 const ANSWER: Duration = Duration::from_secs(3);
@@ -27,9 +27,9 @@ struct Node {
 pub async fn node(caller: Caller<'_>, request: GetAboutNode) -> Result<About, ErrorInfo> {
     caller.demand(Operation::DescribeConfigs, Resource::Cluster)?;
     let GetAboutNode { name, role, ask } = request;
-    let members = caller.gateway.store.members().await;
+    let members = caller.gateway.cluster.store.members().await;
     let members = members.into_iter().filter(|member| member.name == name);
-    let mut nodes = caller.gateway.view.read(|state| named(state, &name));
+    let mut nodes = caller.gateway.cluster.view.read(|state| named(state, &name));
     nodes.extend(members.map(|member| Node { role: Role::Metadata, address: member.address, gateway: None }));
     nodes.retain(|node| role.is_empty() || node.role.as_str() == role);
     let node = match &nodes[..] {
@@ -47,7 +47,7 @@ pub async fn node(caller: Caller<'_>, request: GetAboutNode) -> Result<About, Er
     };
     let mut about = asked(caller, node, &name, ask).await?;
     if let Some(id) = node.gateway {
-        about.settings.extend(caller.gateway.view.read(|state| changed(state, id)));
+        about.settings.extend(caller.gateway.cluster.view.read(|state| changed(state, id)));
     }
     Ok(about)
 }
@@ -55,7 +55,7 @@ pub async fn node(caller: Caller<'_>, request: GetAboutNode) -> Result<About, Er
 async fn asked(caller: Caller<'_>, node: &Node, name: &str, ask: AskAbout) -> Result<About, ErrorInfo> {
     let silent = |why: String| ErrorInfo::new(ErrorCode::UnknownNode, format!("{name} does not answer: {why}"));
     let address: Address = node.address.parse().map_err(|error| silent(format!("{}: {error}", node.address)))?;
-    let pool = &caller.gateway.peers;
+    let pool = &caller.gateway.cluster.peers;
     let question = || pool.ask::<About>(&address, node.role, opcode::ABOUT, &ask, ANSWER);
     let answer = match question().await {
         // Its last dial may have failed a moment ago, and it is back now.

@@ -17,6 +17,7 @@ pub fn list(caller: Caller<'_>, filter: Option<&AclFilter>) -> Result<Vec<Arc<Ac
     // The cluster's name has no dot, so no tenant's prefix matches it.
     Ok(caller
         .gateway
+        .cluster
         .view
         .read(|state| state.acls().filter(|acl| filter.means(acl) && acl.name.starts_with(&prefix)).cloned().collect()))
 }
@@ -36,7 +37,9 @@ pub async fn create_all(caller: Caller<'_>, acls: Vec<Result<Acl, ErrorInfo>>) -
         matchable?;
     }
     let outcomes = caller.propose_each(commands).await;
-    outcomes.into_iter().try_fold(caller.gateway.view.revision(), |revision, outcome| Ok(revision.max(outcome?.0)))
+    outcomes
+        .into_iter()
+        .try_fold(caller.gateway.cluster.view.revision(), |revision, outcome| Ok(revision.max(outcome?.0)))
 }
 
 fn creation(caller: Caller<'_>, acl: Result<Acl, ErrorInfo>) -> Result<Command, ErrorInfo> {

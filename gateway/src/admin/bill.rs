@@ -8,8 +8,8 @@ use esker_wire::native::{Amounts, Bill, BillRow, GetBill};
 
 use super::Caller;
 use super::usage::{Page, records};
-use crate::auth::Resource;
-use crate::usage::Lately;
+use crate::security::auth::Resource;
+use crate::telemetry::usage::Lately;
 
 /// As clouds reckon it.
 const MONTH_SECONDS: f64 = 730.0 * 3_600.0;
@@ -17,10 +17,10 @@ const MONTH_SECONDS: f64 = 730.0 * 3_600.0;
 pub async fn get(caller: Caller<'_>, request: GetBill) -> Result<Bill, ErrorInfo> {
     caller.demand(Operation::Describe, Resource::Cluster)?;
     let gateway = caller.gateway;
-    let (lately, page) = tokio::join!(gateway.everywhere.consumed(), Page::of(caller, &request.after, true));
+    let (lately, page) = tokio::join!(gateway.telemetry.everywhere.consumed(), Page::of(caller, &request.after, true));
     let shared = BillRow { topic: String::new(), amounts: in_a_month(&lately, TopicId::default()) };
     let mut rows = Vec::from_iter((request.after.is_empty() && shared.amounts != Amounts::default()).then_some(shared));
-    gateway.view.read(|state| rows.extend(page.topics.iter().map(|topic| row(state, topic, &page, &lately))));
+    gateway.cluster.view.read(|state| rows.extend(page.topics.iter().map(|topic| row(state, topic, &page, &lately))));
     Ok(Bill {
         rows,
         more: page.more,

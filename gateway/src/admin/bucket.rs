@@ -4,14 +4,14 @@ use esker_types::error::ErrorInfo;
 use esker_wire::native::{SweepBucket, SweptBucket};
 
 use super::Caller;
-use crate::auth::Resource;
-use crate::offload::sweep_page;
+use crate::security::auth::Resource;
+use crate::tiering::offload::sweep_page;
 
 /// One page of names; the client asks for the next.
 pub async fn sweep(caller: Caller<'_>, request: SweepBucket) -> Result<SweptBucket, ErrorInfo> {
     caller.demand(Operation::Alter, Resource::Cluster)?;
     let gateway = caller.gateway;
-    let Some(bucket) = &gateway.bucket else {
+    let Some(bucket) = &gateway.storage.bucket else {
         let message = "this cluster has no bucket: set objects.url";
         return Err(ErrorInfo::new(ErrorCode::InvalidRequest, message));
     };

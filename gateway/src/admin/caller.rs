@@ -6,10 +6,10 @@ use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 use esker_wire::native::PartitionName;
 
-use crate::auth::{Principal, Resource};
+use crate::coordinators::groups::Groups;
+use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
-use crate::groups::Groups;
-use crate::transactions::Transactions;
+use crate::security::auth::{Principal, Resource};
 
 /// The client of a request, and the parts of the gateway that serve it.
 #[derive(Clone, Copy)]
@@ -73,17 +73,17 @@ impl Caller<'_> {
 
     /// [`Caller::authorize`] without an error.
     pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.gateway.admits(self.principal, operation, resource)
+        self.gateway.security.admits(self.principal, operation, resource)
     }
 
     /// Checks a permission without recording a denial: for filtering lists, and where another permission also suffices.
     pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.gateway.allows(self.principal, operation, resource)
+        self.gateway.security.allows(self.principal, operation, resource)
     }
 
     /// The name prefix of the users and ACLs that a tenant admin manages. None for every other caller.
     pub(super) fn tenant_prefix(&self) -> Option<String> {
-        self.gateway.tenant_ruled_by(self.principal).map(|tenant| format!("{tenant}."))
+        self.gateway.security.tenant_ruled_by(self.principal).map(|tenant| format!("{tenant}."))
     }
 
     /// The name prefix of the users and ACLs that the caller may list. Empty: all of them.
@@ -96,7 +96,7 @@ impl Caller<'_> {
 
     /// Authorizes a change to the user, or to the ACLs of the resource, with this name. None: a change outside any tenant.
     pub(super) fn demand_security_admin(&self, name: Option<&str>) -> Result<(), ErrorInfo> {
-        match self.gateway.may_alter_rights(self.principal, name) {
+        match self.gateway.security.may_alter_rights(self.principal, name) {
             true => Ok(()),
             false => self.demand(Operation::Alter, Resource::Cluster),
         }
@@ -108,7 +108,7 @@ impl Caller<'_> {
         name: Option<&PartitionName>,
         operation: Operation,
     ) -> Result<Arc<PartitionRecord>, ErrorInfo> {
-        self.gateway.resolve(name, |topic| self.allows(operation, Resource::Topic(topic))).await
+        self.gateway.cluster.resolve(name, |topic| self.allows(operation, Resource::Topic(topic))).await
     }
 }
 

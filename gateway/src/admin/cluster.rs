@@ -15,19 +15,19 @@ use esker_wire::native::{
 };
 
 use super::{Caller, quorum};
-use crate::auth::Resource;
-use crate::gateway::addresses;
-use crate::owners;
-use crate::round::Told;
+use crate::cluster::addresses;
+use crate::cluster::round::Told;
+use crate::read::owners;
+use crate::security::auth::Resource;
 
 /// For the metadata leader to tell its plan.
 const PLAN: Duration = Duration::from_secs(3);
 
 pub async fn status(caller: Caller<'_>, _: GetClusterStatus) -> Result<ClusterStatus, ErrorInfo> {
     caller.demand(Operation::Describe, Resource::Cluster)?;
-    let told = caller.gateway.round.ask().await;
-    let mut status = caller.gateway.view.read(describe);
-    status.bookie_bytes += owners::all_open_bytes(caller.gateway).await;
+    let told = caller.gateway.cluster.round.ask().await;
+    let mut status = caller.gateway.cluster.view.read(describe);
+    status.bookie_bytes += owners::all_open_bytes(&caller.gateway.read).await;
     // Our copy of the metadata may be old news: who does not answer is not live, whatever it says.
     for bookie in status.bookies.iter_mut().filter(|bookie| told.silent(Role::Bookie, &bookie.name)) {
         "gone".clone_into(&mut bookie.state);
@@ -45,12 +45,12 @@ pub async fn status(caller: Caller<'_>, _: GetClusterStatus) -> Result<ClusterSt
 /// What needs a person.
 pub async fn check(caller: Caller<'_>, _: Check) -> Result<Checked, ErrorInfo> {
     caller.demand(Operation::Describe, Resource::Cluster)?;
-    Ok(Checked { conditions: caller.gateway.round.ask().await.conditions.clone() })
+    Ok(Checked { conditions: caller.gateway.cluster.round.ask().await.conditions.clone() })
 }
 
 pub async fn events(caller: Caller<'_>, _: GetEvents) -> Result<ListedEvents, ErrorInfo> {
     caller.demand(Operation::Describe, Resource::Cluster)?;
-    Ok(ListedEvents { events: caller.gateway.round.events().await })
+    Ok(ListedEvents { events: caller.gateway.cluster.round.events().await })
 }
 
 /// What the controller would move now.

@@ -6,8 +6,9 @@ use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, GatewayId};
 
 use super::Caller;
-use crate::auth::Resource;
-use crate::gateway::{Gateway, unknown_topic};
+use crate::cluster::unknown_topic;
+use crate::gateway::Gateway;
+use crate::security::auth::Resource;
 
 /// The resource that configs belong to.
 pub enum Target {
@@ -72,7 +73,7 @@ pub(super) fn command(
     Ok(match target {
         Target::Topic(name) => {
             check_topic_configs(caller.gateway, &settings)?;
-            let topic = caller.gateway.view.read(|state| state.topic_by_name(&name).map(|topic| topic.id));
+            let topic = caller.gateway.cluster.view.read(|state| state.topic_by_name(&name).map(|topic| topic.id));
             AlterTopic { topic: topic.ok_or_else(|| unknown_topic(&name))?, settings, validate_only }.into()
         }
         Target::Group(name) => AlterGroup { name, settings, validate_only }.into(),
@@ -84,7 +85,7 @@ pub(super) fn command(
 pub(super) fn check_topic_configs(gateway: &Gateway, settings: &[Setting]) -> Result<(), ErrorInfo> {
     let is_true = |value: &String| value.trim().eq_ignore_ascii_case("true");
     let wanted = |s: &Setting| s.name == "remote.storage.enable" && s.value.as_ref().is_some_and(is_true);
-    if gateway.bucket.is_some() || !settings.iter().any(wanted) {
+    if gateway.storage.bucket.is_some() || !settings.iter().any(wanted) {
         return Ok(());
     }
     let why =

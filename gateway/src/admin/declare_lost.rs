@@ -11,8 +11,8 @@ use esker_wire::native::{DeclareLost, DeclaredLost, UnreadableRange};
 use tokio::time::Instant;
 
 use super::Caller;
-use crate::auth::Resource;
 use crate::read::{Checker, Depth};
+use crate::security::auth::Resource;
 
 /// After this long the response says where the client continues. Well below the client's timeout.
 const CHECK_FOR: Duration = Duration::from_secs(1);
@@ -21,16 +21,16 @@ const RANGES_MAX: usize = 256;
 pub async fn declare_lost(caller: Caller<'_>, request: DeclareLost) -> Result<DeclaredLost, ErrorInfo> {
     caller.demand(Operation::Alter, Resource::Cluster)?;
     let (gateway, DeclareLost { from, to, accept_data_loss, .. }) = (caller.gateway, &request);
-    let Some(bucket) = &gateway.bucket else {
+    let Some(bucket) = &gateway.storage.bucket else {
         return Err(ErrorInfo::new(ErrorCode::InvalidRequest, "this cluster has no bucket: objects.url is not set"));
     };
     if *from < 0 || from >= to {
         let message = format!("invalid offset range [{from}, {to}): the start must be at least 0 and below the end");
         return Err(ErrorInfo::new(ErrorCode::InvalidRequest, message));
     }
-    let record = gateway.resolve(request.partition.as_ref(), |_| true).await?;
-    let (partition, epoch) = (gateway.owned(record.id).await?.id, record.epoch);
-    let mut checker = Checker::new(gateway, bucket, partition, Depth::Blocks);
+    let record = gateway.cluster.resolve(request.partition.as_ref(), |_| true).await?;
+    let (partition, epoch) = (gateway.cluster.owned(record.id).await?.id, record.epoch);
+    let mut checker = Checker::new(&gateway.read, bucket, partition, Depth::Blocks);
     let (mut response, mut offset, until) = (DeclaredLost::default(), *from, Instant::now() + CHECK_FOR);
     while offset < *to {
         if Instant::now() >= until || response.ranges.len() >= RANGES_MAX {

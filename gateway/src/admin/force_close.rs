@@ -12,10 +12,10 @@ use esker_wire::native::{ForceClose, ForceClosePlan, ForceClosed, GivenUp, Parti
 use tokio::sync::oneshot;
 
 use super::{Caller, changes};
-use crate::auth::Resource;
 use crate::gateway::Gateway;
-use crate::partition::Handle;
-use crate::shard::Control;
+use crate::security::auth::Resource;
+use crate::storage::partition::Handle;
+use crate::write::shard::Control;
 
 /// The segment is read from its first entry and copied where copies are missing; it goes on after this too.
 const CLOSE_WAIT: Duration = Duration::from_secs(20);
@@ -31,7 +31,7 @@ struct Loss {
 pub async fn plan(caller: Caller<'_>, request: PlanForceClose) -> Result<ForceClosePlan, ErrorInfo> {
     let handle = owned(caller, request.partition.as_ref()).await?;
     let loss = Loss::of(caller.gateway, &handle)?;
-    Ok(caller.gateway.view.read(|state| ForceClosePlan {
+    Ok(caller.gateway.cluster.view.read(|state| ForceClosePlan {
         open_from: loss.open.as_ref().map(|_| loss.record.next_offset),
         open_missing: names(state, loss.open.as_deref().unwrap_or_default()),
         closed: loss.closed.iter().map(|s| loss.given_up(state, s)).collect(),
@@ -53,7 +53,10 @@ pub async fn force_close(caller: Caller<'_>, request: ForceClose) -> Result<Forc
     }
     tracing::warn!(%partition, segments = closed.len(), ?open, "an operator gives up records that no live bookie has");
     // Recorded first: the shard completes the close even if this request fails or times out.
-    caller.audit_operation(format!("force-close {}", gateway.view.read(|state| changes::partition(state, partition))));
+    caller.audit_operation(format!(
+        "force-close {}",
+        gateway.cluster.view.read(|state| changes::partition(state, partition))
+    ));
     let mut lost = None;
     for segment in closed {
         let (from, to) = (segment.base_offset.max(record.log_start), segment.end_offset);
@@ -62,11 +65,11 @@ pub async fn force_close(caller: Caller<'_>, request: ForceClose) -> Result<Forc
     }
     if let Some(gone) = open {
         let (reply, accepted) = oneshot::channel();
-        gateway.shards.tell(partition, Control::ForceClose { partition, gone, reply }).await;
+        gateway.write.shards.tell(partition, Control::ForceClose { partition, gone, reply }).await;
         match accepted.await {
             Ok(Ok(_)) => lost = Some(hole(gateway, &record).await?),
             Ok(Err(refusal)) => return Err(ErrorInfo::new(refusal.code, refusal.reason)),
-            Err(_) => return Err(gateway.not_owner(partition, ErrorCode::Moved)),
+            Err(_) => return Err(gateway.cluster.not_owner(partition, ErrorCode::Moved)),
         }
     }
     let (lost_from, lost_to) = lost.unwrap_or_default();
@@ -75,8 +78,8 @@ pub async fn force_close(caller: Caller<'_>, request: ForceClose) -> Result<Forc
 
 async fn owned(caller: Caller<'_>, name: Option<&PartitionName>) -> Result<Arc<Handle>, ErrorInfo> {
     caller.demand(Operation::Alter, Resource::Cluster)?;
-    let record = caller.gateway.resolve(name, |_| true).await?;
-    caller.gateway.owned(record.id).await
+    let record = caller.gateway.cluster.resolve(name, |_| true).await?;
+    caller.gateway.cluster.owned(record.id).await
 }
 
 /// Waits for the end of the segment that was open in `before`; the range that was declared lost behind it.
@@ -84,12 +87,12 @@ async fn hole(gateway: &Gateway, before: &PartitionRecord) -> Result<(Offset, Of
     let id = before.id;
     let closed = async {
         loop {
-            let revision = gateway.view.revision();
-            let now = gateway.view.read(|state| state.partition(id).cloned());
+            let revision = gateway.cluster.view.revision();
+            let now = gateway.cluster.view.read(|state| state.partition(id).cloned());
             match now {
                 None => return Err(ErrorInfo::new(ErrorCode::TopicDeleted, "the topic was deleted meanwhile")),
                 Some(now) if now.open_id() != before.open_id() => return Ok(now),
-                Some(_) => drop(gateway.view.changed(revision).await),
+                Some(_) => drop(gateway.cluster.view.changed(revision).await),
             }
         }
     };
@@ -108,7 +111,7 @@ async fn hole(gateway: &Gateway, before: &PartitionRecord) -> Result<(Offset, Of
 impl Loss {
     fn of(gateway: &Gateway, handle: &Handle) -> Result<Self, ErrorInfo> {
         let recovered = handle.news().is_ready();
-        gateway.view.read(|state| {
+        gateway.cluster.view.read(|state| {
             let record = state.partition(handle.id).cloned();
             let record = record.ok_or_else(|| ErrorInfo::new(ErrorCode::TopicDeleted, "the topic was deleted"))?;
             let open = record.open.as_ref().filter(|_| !recovered).map(|open| {

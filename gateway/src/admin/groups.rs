@@ -10,8 +10,8 @@ use esker_metadata_core::rights::Operation;
 use esker_types::{ErrorCode, GatewayId};
 
 use super::{Caller, Denied, Refusal, offsets, producers};
-use crate::auth::Resource;
 use crate::config::Rights;
+use crate::security::auth::Resource;
 
 /// Kafka's state of a group that does not exist.
 const DEAD: &str = "Dead";

@@ -17,7 +17,9 @@ pub async fn locate(caller: Caller<'_>, request: Locate) -> Result<Located, Erro
     let gateway = caller.gateway;
     let record = caller.resolve(request.partition.as_ref(), Operation::Read).await?;
     let mut located = Located { topic_id: record.topic.0.to_vec(), partition_id: record.id.0, ..Located::default() };
-    let (Some(bucket), Some(index)) = (&gateway.bucket, gateway.view.read(|state| state.index(record.id))) else {
+    let (Some(bucket), Some(index)) =
+        (&gateway.storage.bucket, gateway.cluster.view.read(|state| state.index(record.id)))
+    else {
         return Ok(located);
     };
     located.cluster_id = bucket.cluster.0.to_vec();
@@ -31,7 +33,7 @@ pub async fn locate(caller: Caller<'_>, request: Locate) -> Result<Located, Erro
     }
     let offsets = request.offset..lost.map_or(Offset::MAX, |lost| lost.from);
     let mut at = request.offset;
-    for segment in lookup(gateway, |pages| index.segments(offsets.clone(), SEGMENTS_MAX, pages)).await? {
+    for segment in lookup(&gateway.read, |pages| index.segments(offsets.clone(), SEGMENTS_MAX, pages)).await? {
         let Some(place) = segment.object().filter(|_| segment.base_offset <= at) else { break };
         located.segments.push(stored(segment.n, segment.base_offset, segment.end_offset, place));
         at = segment.end_offset;

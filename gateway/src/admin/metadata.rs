@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::placement::{LOOK_WAIT, placed};
 use super::{Caller, configs};
-use crate::auth::Resource;
-use crate::gateway::addresses;
+use crate::cluster::addresses;
+use crate::security::auth::Resource;
 
 /// Partitions in one answer: some 40 bytes each, so that an answer stays near half a MiB.
 const PARTITIONS_MAX: usize = 12_000;
@@ -27,7 +27,7 @@ const BATCH_LIMIT: &str = "max.message.bytes";
 pub async fn get(caller: Caller<'_>, request: GetMetadata) -> Result<Metadata, ErrorInfo> {
     catch_up(caller, &request).await;
     let may_see = |name: &str| caller.may(Operation::Describe, Resource::Topic(name));
-    let mut metadata = caller.gateway.view.read(|state| describe(state, &request, may_see));
+    let mut metadata = caller.gateway.cluster.view.read(|state| describe(state, &request, may_see));
     for topic in &mut metadata.topics {
         if !topic.settings.is_empty() && !configs::may_describe_topic(caller, &topic.name) {
             let writes = caller.may(Operation::Write, Resource::Topic(&topic.name));
@@ -45,7 +45,7 @@ pub async fn coordinators(caller: Caller<'_>, request: GetMetadata) -> Result<Me
         return Err(ErrorInfo::new(ErrorCode::InvalidRequest, message));
     }
     catch_up(caller, &request).await;
-    let mut metadata = caller.gateway.view.read(|state| describe(state, &request, |_| true));
+    let mut metadata = caller.gateway.cluster.view.read(|state| describe(state, &request, |_| true));
     for topic in &mut metadata.topics {
         topic.settings.clear();
         topic.partitions.iter_mut().for_each(|partition| (partition.log_start, partition.segments) = (0, 0));
@@ -55,7 +55,7 @@ pub async fn coordinators(caller: Caller<'_>, request: GetMetadata) -> Result<Me
 
 /// Waits briefly for the requested revision, and for the leaders of the named topics.
 async fn catch_up(caller: Caller<'_>, request: &GetMetadata) {
-    let view = &caller.gateway.view;
+    let view = &caller.gateway.cluster.view;
     if request.revision_min > view.revision() {
         // Late: the answer says by its revision how old it is.
         let _ = tokio::time::timeout(REVISION_WAIT, view.reached(request.revision_min)).await;

@@ -13,10 +13,10 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{Caller, changes};
-use crate::auth::Resource;
 use crate::gateway::Gateway;
-use crate::shard::transfers::internal_address;
-use crate::shard::{Control, Moved};
+use crate::security::auth::Resource;
+use crate::write::shard::transfers::internal_address;
+use crate::write::shard::{Control, Moved};
 
 /// Longest time that a move may take before its outcome is called unknown; it goes on by itself.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,11 +30,11 @@ pub async fn move_partition(
 ) -> Result<native::MovedPartition, ErrorInfo> {
     caller.demand(Operation::Alter, Resource::Cluster)?;
     let gateway = caller.gateway;
-    let record = caller.gateway.resolve(request.partition.as_ref(), |_| true).await?;
-    let target = gateway.view.read(|state| state.gateway_by_name(&request.to).cloned());
+    let record = caller.gateway.cluster.resolve(request.partition.as_ref(), |_| true).await?;
+    let target = gateway.cluster.view.read(|state| state.gateway_by_name(&request.to).cloned());
     let target = target
         .ok_or_else(|| ErrorInfo::new(ErrorCode::UnknownNode, format!("there is no gateway named {:?}", request.to)))?;
-    let name = |id| gateway.view.read(|state| state.gateway(id).map(|gateway| gateway.name.clone()));
+    let name = |id| gateway.cluster.view.read(|state| state.gateway(id).map(|gateway| gateway.name.clone()));
     let from = record.owner.as_ref().and_then(|owner| name(owner.gateway)).unwrap_or_default();
     let moved = move_to(caller, record.id, &target).await?;
     let pause_us = u64::try_from(moved.pause.as_micros()).unwrap_or(u64::MAX);
@@ -45,13 +45,13 @@ pub async fn move_partition(
 pub async fn move_to(caller: Caller<'_>, partition: PartitionId, target: &GatewayRecord) -> Result<Moved, ErrorInfo> {
     let gateway = caller.gateway;
     let moved = relocate(gateway, partition, session_of(gateway, target)?).await;
-    let name = gateway.view.read(|state| changes::partition(state, partition));
+    let name = gateway.cluster.view.read(|state| changes::partition(state, partition));
     caller.audit_outcome(format!("move {name} to gateway {}", target.name), &moved);
     moved
 }
 
 fn session_of(gateway: &Gateway, target: &GatewayRecord) -> Result<SessionId, ErrorInfo> {
-    let live = target.session.filter(|session| gateway.view.read(|state| state.session(*session).is_some()));
+    let live = target.session.filter(|session| gateway.cluster.view.read(|state| state.session(*session).is_some()));
     let refuse = |why: &str| ErrorInfo::new(ErrorCode::InvalidRequest, format!("gateway {:?} {why}", target.name));
     match live {
         None => Err(refuse("does not live")),
@@ -77,13 +77,13 @@ pub async fn relocate(gateway: &Gateway, partition: PartitionId, to: SessionId) 
 }
 
 async fn try_once(gateway: &Gateway, partition: PartitionId, to: SessionId) -> Result<Moved, ErrorInfo> {
-    let record = gateway.view.read(|state| state.partition(partition).cloned());
+    let record = gateway.cluster.view.read(|state| state.partition(partition).cloned());
     let record = record.ok_or_else(|| ErrorInfo::new(ErrorCode::TopicDeleted, "the topic was deleted meanwhile"))?;
-    let owner = record.owner.as_ref().ok_or_else(|| gateway.not_owner(partition, ErrorCode::NotOwner))?;
+    let owner = record.owner.as_ref().ok_or_else(|| gateway.cluster.not_owner(partition, ErrorCode::NotOwner))?;
     if owner.session == to {
         return Ok(Moved { epoch: record.epoch, pause: Duration::ZERO });
     }
-    match gateway.is_ours(partition) {
+    match gateway.cluster.is_ours(partition) {
         true => move_here(gateway, partition, None, to).await,
         false => ask_owner(gateway, partition, record.epoch, owner.session, to).await,
     }
@@ -96,17 +96,17 @@ pub async fn move_here(
     epoch: Option<Epoch>,
     to: SessionId,
 ) -> Result<Moved, ErrorInfo> {
-    let handle = gateway.owned(partition).await?;
-    let news = gateway.recovered(&handle, READY_WAIT).await?;
+    let handle = gateway.cluster.owned(partition).await?;
+    let news = gateway.cluster.recovered(&handle, READY_WAIT).await?;
     if epoch.is_some_and(|epoch| epoch != news.epoch) {
-        return Err(gateway.not_owner(partition, ErrorCode::FencedEpoch));
+        return Err(gateway.cluster.not_owner(partition, ErrorCode::FencedEpoch));
     }
     let (reply, moved) = oneshot::channel();
-    gateway.shards.tell(partition, Control::Move { partition, to, reply }).await;
+    gateway.write.shards.tell(partition, Control::Move { partition, to, reply }).await;
     match tokio::time::timeout(MOVE_TIMEOUT, moved).await {
         Ok(Ok(moved)) => {
-            gateway.metrics.moves.inc();
-            gateway.metrics.move_seconds.observe(moved.pause.as_secs_f64());
+            gateway.telemetry.metrics.moves.inc();
+            gateway.telemetry.metrics.move_seconds.observe(moved.pause.as_secs_f64());
             Ok(moved)
         }
         Ok(Err(_)) => {
@@ -129,11 +129,12 @@ async fn ask_owner(
     owner: SessionId,
     to: SessionId,
 ) -> Result<Moved, ErrorInfo> {
-    let address =
-        internal_address(&gateway.view, owner).ok_or_else(|| gateway.not_owner(partition, ErrorCode::NotOwner))?;
+    let address = internal_address(&gateway.cluster.view, owner)
+        .ok_or_else(|| gateway.cluster.not_owner(partition, ErrorCode::NotOwner))?;
     let request = MoveRequest { partition: partition.0, epoch: epoch.0, to_session: to.0 };
     let opcode = opcode::gateway::MOVE;
     let answer: MoveAnswer = gateway
+        .cluster
         .peers
         .ask(&address, Role::Gateway, opcode, &request, MOVE_TIMEOUT + Duration::from_secs(2))
         .await

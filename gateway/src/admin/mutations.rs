@@ -5,7 +5,7 @@ use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
 use super::Caller;
-use crate::quotas::User;
+use crate::security::quotas::User;
 
 /// What happens to a request of a client that exceeds its `controller_mutation_rate`. It depends on what the protocol can express.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,8 @@ impl<'a> Mutations<'a> {
     }
 
     pub(super) async fn charge(&mut self, caller: Caller<'_>, partitions: usize) -> Result<(), ErrorInfo> {
-        let (view, quotas, kind) = (&caller.gateway.view, &caller.gateway.quotas, QuotaKind::Mutations);
+        let (view, quotas, kind) =
+            (&caller.gateway.cluster.view, &caller.gateway.security.quotas, QuotaKind::Mutations);
         let (user, amount) = (User { principal: &caller.principal.name, client: self.client_id }, partitions as f64);
         if self.over_quota == OverQuota::Reject {
             return view.read(|state| quotas.take(state, kind, user, amount)).map_err(|wait| {

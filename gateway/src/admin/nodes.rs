@@ -7,12 +7,12 @@ use esker_types::error::ErrorInfo;
 use esker_wire::native::{self, Done, DrainNode, Drained, ReplaceBookie};
 
 use super::Caller;
-use crate::auth::Resource;
+use crate::security::auth::Resource;
 
 /// Metadata stops giving it partitions; the controller moves those that it has.
 pub async fn drain_gateway(caller: Caller<'_>, request: DrainNode) -> Result<Drained, ErrorInfo> {
     caller.demand(Operation::Alter, Resource::Cluster)?;
-    let view = &caller.gateway.view;
+    let view = &caller.gateway.cluster.view;
     let gateway = view.read(|state| state.gateway_by_name(&request.name).map(|gateway| gateway.id));
     let gateway = gateway.ok_or_else(|| unknown("gateway", &request.name))?;
     let command = Command::DrainGateway(DrainGateway { gateway, draining: !request.cancel });
@@ -27,7 +27,7 @@ pub async fn drain_gateway(caller: Caller<'_>, request: DrainNode) -> Result<Dra
 /// New segments avoid it, and other bookies copy what it has. Asked again it tells how far that is.
 pub async fn drain_bookie(caller: Caller<'_>, request: DrainNode) -> Result<Drained, ErrorInfo> {
     caller.demand(Operation::Alter, Resource::Cluster)?;
-    let view = &caller.gateway.view;
+    let view = &caller.gateway.cluster.view;
     let bookie = view.read(|state| state.bookie_by_name(&request.name).map(|bookie| bookie.id));
     let bookie = bookie.ok_or_else(|| unknown("bookie", &request.name))?;
     let command = Command::DrainBookie(DrainBookie { bookie, draining: !request.cancel });
@@ -45,7 +45,7 @@ pub async fn drain_bookie(caller: Caller<'_>, request: DrainNode) -> Result<Drai
 /// The operator's word of R11, for one instance: the next empty disk wants it anew.
 pub async fn replace_bookie(caller: Caller<'_>, request: ReplaceBookie) -> Result<Done, ErrorInfo> {
     caller.demand(Operation::Alter, Resource::Cluster)?;
-    let lost = caller.gateway.view.read(|state| to_lose(state, &request))?;
+    let lost = caller.gateway.cluster.view.read(|state| to_lose(state, &request))?;
     let (revision, _) = caller.propose(lost).await?;
     tracing::warn!(bookie = request.name, by = %caller.principal.name, "the disk of a bookie was given up");
     Ok(Done { revision })
@@ -71,10 +71,10 @@ fn to_lose(state: &State, ReplaceBookie { name, force }: &ReplaceBookie) -> Resu
 
 pub async fn forget(caller: Caller<'_>, request: native::ForgetNode) -> Result<Done, ErrorInfo> {
     caller.demand(Operation::Alter, Resource::Cluster)?;
-    let node = caller.gateway.view.read(|state| named(state, &request.name));
+    let node = caller.gateway.cluster.view.read(|state| named(state, &request.name));
     let Some(node) = node else {
         // Members of the metadata quorum are none of its rows.
-        let members = caller.gateway.store.members().await;
+        let members = caller.gateway.cluster.store.members().await;
         if members.iter().any(|member| member.name == request.name) {
             let message =
                 format!("{0} is a metadata node: `esker metadata remove {0}` takes it out of the quorum", request.name);

@@ -10,7 +10,7 @@ use esker_types::error::ErrorInfo;
 
 use super::groups::{authorize_group, call_or_create, failure, forward};
 use super::{Caller, Denied, Refusal};
-use crate::auth::Resource;
+use crate::security::auth::Resource;
 
 /// An offset to commit. It borrows its strings, so that nothing is copied for a rejected partition.
 pub struct Position<'a> {
@@ -154,7 +154,7 @@ fn each_partition((topic, indexes): &(String, Vec<i32>)) -> impl Iterator<Item =
 
 fn exists(caller: Caller<'_>, topic: &str, partition: i32) -> bool {
     u32::try_from(partition)
-        .is_ok_and(|index| caller.gateway.view.read(|state| state.partition_of(topic, index).is_some()))
+        .is_ok_and(|index| caller.gateway.cluster.view.read(|state| state.partition_of(topic, index).is_some()))
 }
 
 /// Replaces each passed check with the coordinator's next outcome.

@@ -8,10 +8,10 @@ use esker_wire::native;
 use tokio::sync::oneshot;
 
 use super::{Caller, changes, producers};
-use crate::auth::Resource;
-use crate::partition::Handle;
 use crate::read::{find_position, outside};
-use crate::shard::Control;
+use crate::security::auth::Resource;
+use crate::storage::partition::Handle;
+use crate::write::shard::Control;
 
 const READY_WAIT: Duration = Duration::from_secs(5);
 
@@ -29,7 +29,7 @@ pub async fn init_producer(
             epoch: epoch.unsigned_abs().into(),
         });
     }
-    let producer_id = caller.gateway.producer_ids.next(&*caller.gateway.store).await?;
+    let producer_id = caller.gateway.write.producer_ids.next(&*caller.gateway.cluster.store).await?;
     Ok(native::InitializedProducer { producer_id, epoch: 0 })
 }
 
@@ -37,9 +37,9 @@ pub async fn list_offsets(caller: Caller<'_>, request: native::ListOffsets) -> R
     let gateway = caller.gateway;
     let record = caller.resolve(request.partition.as_ref(), Operation::Describe).await?;
     let at = request.at.ok_or_else(|| ErrorInfo::new(ErrorCode::InvalidRequest, "the request names no position"))?;
-    let handle = gateway.owned(record.id).await?;
-    let news = gateway.recovered(&handle, READY_WAIT).await?;
-    let found = find_position(gateway, &handle, news, at).await?;
+    let handle = gateway.cluster.owned(record.id).await?;
+    let news = gateway.cluster.recovered(&handle, READY_WAIT).await?;
+    let found = find_position(&gateway.read, &handle, news, at).await?;
     let listed = native::ListedOffsets {
         offset: found.offset,
         timestamp_ms: found.timestamp_ms,
@@ -48,7 +48,7 @@ pub async fn list_offsets(caller: Caller<'_>, request: native::ListOffsets) -> R
         epoch: news.epoch.0,
     };
     // The record above can be older than the recovery that declared a range lost.
-    let record = gateway.view.read(|state| state.partition(record.id).cloned()).unwrap_or(record);
+    let record = gateway.cluster.view.read(|state| state.partition(record.id).cloned()).unwrap_or(record);
     let lost = record.lost.iter().map(|lost| native::OffsetRange { from: lost.from, to: lost.to });
     Ok(native::LogOffsets::new(listed, lost.collect()))
 }
@@ -59,10 +59,11 @@ pub async fn delete_records(
 ) -> Result<native::DeletedRecords, ErrorInfo> {
     let gateway = caller.gateway;
     let record = gateway
+        .cluster
         .resolve(request.partition.as_ref(), |topic| caller.allows(Operation::Delete, Resource::Records(topic)))
         .await?;
-    let handle = gateway.owned(record.id).await?;
-    gateway.recovered(&handle, READY_WAIT).await?;
+    let handle = gateway.cluster.owned(record.id).await?;
+    gateway.cluster.recovered(&handle, READY_WAIT).await?;
     let log_start = delete_before(caller, &handle, request.before_offset).await?;
     Ok(native::DeletedRecords { log_start })
 }
@@ -71,7 +72,7 @@ pub async fn delete_records(
 pub async fn delete_before(caller: Caller<'_>, handle: &Handle, offset: Offset) -> Result<Offset, ErrorInfo> {
     let gateway = caller.gateway;
     let policy =
-        gateway.view.read(|state| state.topic(handle.topic).map(|topic| state.effective(topic).cleanup_policy));
+        gateway.cluster.view.read(|state| state.topic(handle.topic).map(|topic| state.effective(topic).cleanup_policy));
     if policy == Some(CleanupPolicy::Compact) {
         let reason = "a compacted topic keeps the newest record of each key: delete by tombstones, or set cleanup.policy=compact,delete";
         return Err(ErrorInfo::new(ErrorCode::PolicyViolation, reason));
@@ -79,19 +80,19 @@ pub async fn delete_before(caller: Caller<'_>, handle: &Handle, offset: Offset) 
     let news = handle.news();
     let before = if offset == -1 { news.high_watermark } else { offset };
     if before < 0 || before > news.high_watermark {
-        return Err(outside(gateway, handle, before, news).await);
+        return Err(outside(&gateway.read, handle, before, news).await);
     }
     let (reply, outcome) = oneshot::channel();
-    gateway.shards.tell(handle.id, Control::DeleteRecords { partition: handle.id, before, reply }).await;
+    gateway.write.shards.tell(handle.id, Control::DeleteRecords { partition: handle.id, before, reply }).await;
     match outcome.await {
         Ok(Ok(completed)) => {
             if before > news.log_start {
-                let name = gateway.view.read(|state| changes::partition(state, handle.id));
+                let name = gateway.cluster.view.read(|state| changes::partition(state, handle.id));
                 caller.audit_operation(format!("delete records of {name} before offset {before}"));
             }
             Ok(completed.base_offset)
         }
         Ok(Err(refusal)) => Err(ErrorInfo::new(refusal.code, refusal.reason)),
-        Err(_) => Err(gateway.not_owner(handle.id, ErrorCode::Moved)),
+        Err(_) => Err(gateway.cluster.not_owner(handle.id, ErrorCode::Moved)),
     }
 }

@@ -5,11 +5,11 @@ use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
 use super::{Caller, Denied};
-use crate::auth::Resource;
+use crate::security::auth::Resource;
 
 /// A producer id requires Write on any topic, or IdempotentWrite on the cluster.
 pub fn authorize_idempotent(caller: Caller<'_>) -> Result<(), Denied> {
-    match caller.gateway.allows_some(caller.principal, Operation::Write, ResourceKind::Topic) {
+    match caller.gateway.security.allows_some(caller.principal, Operation::Write, ResourceKind::Topic) {
         true => Ok(()),
         false => caller.authorize(Operation::IdempotentWrite, Resource::Cluster),
     }

@@ -22,9 +22,12 @@ impl Caller<'_> {
         let mut outcomes = Vec::with_capacity(commands.len());
         for chunk in commands.chunks(COMMANDS_MAX) {
             // Before the proposal: afterwards a deleted topic or node has no name.
-            let changes: Vec<Option<Change>> =
-                self.gateway.view.read(|state| chunk.iter().map(|command| changes::describe(state, command)).collect());
-            let proposed = self.gateway.propose(chunk.to_vec()).await;
+            let changes: Vec<Option<Change>> = self
+                .gateway
+                .cluster
+                .view
+                .read(|state| chunk.iter().map(|command| changes::describe(state, command)).collect());
+            let proposed = self.gateway.cluster.propose(chunk.to_vec()).await;
             let mut results = proposed.map(|(revision, results)| (revision, results.into_iter()));
             for change in changes {
                 let outcome = match &mut results {
@@ -55,7 +58,7 @@ impl Caller<'_> {
     }
 
     fn audit(&self, change: Change, error: Option<&ErrorInfo>) {
-        let (audit, who, host) = (&self.gateway.audit, &*self.principal.name, self.principal.host());
+        let (audit, who, host) = (&self.gateway.security.audit, &*self.principal.name, self.principal.host());
         let (Change::Security(what) | Change::Operation(what)) = &change;
         let what = match error.map(ErrorInfo::error_code) {
             None => what.clone(),

@@ -11,15 +11,15 @@ use esker_types::error::ErrorInfo;
 use esker_wire::native::{AddVoter, Finalize, Finalized, ListVoters, ListedVoters, RemoveVoter};
 
 use super::Caller;
-use crate::auth::Resource;
 use crate::gateway::Gateway;
+use crate::security::auth::Resource;
 
 /// A little longer than the leader waits for a new member to catch up.
 const CHANGE: Duration = Duration::from_secs(320);
 
 pub async fn list(caller: Caller<'_>, _: ListVoters) -> Result<ListedVoters, ErrorInfo> {
     caller.demand(Operation::Describe, Resource::Cluster)?;
-    let members = caller.gateway.store.members().await;
+    let members = caller.gateway.cluster.store.members().await;
     if members.is_empty() {
         return Err(ErrorInfo::new(ErrorCode::MetadataUnavailable, "no metadata node answers the gateway: start them"));
     }
@@ -67,8 +67,8 @@ async fn change(caller: Caller<'_>, ask: AdminAsk, what: String) -> Result<Liste
 }
 
 pub(super) async fn ask_leader(gateway: &Gateway, ask: AdminAsk, timeout: Duration) -> Result<AdminReply, RpcError> {
-    let members = gateway.store.members().await;
+    let members = gateway.cluster.store.members().await;
     let leader_first = members.iter().filter(|m| m.leader).chain(members.iter().filter(|m| !m.leader));
     let nodes: Vec<Address> = leader_first.filter_map(|member| member.address.parse().ok()).collect();
-    admin::ask_any(&gateway.peers, &nodes, ask, timeout).await
+    admin::ask_any(&gateway.cluster.peers, &nodes, ask, timeout).await
 }

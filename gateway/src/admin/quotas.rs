@@ -8,8 +8,8 @@ use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
 use super::Caller;
-use crate::auth::Resource;
-use crate::quotas::KINDS;
+use crate::security::auth::Resource;
+use crate::security::quotas::KINDS;
 
 /// Below this `cluster.version` the state machine requires Alter on the cluster of a named caller, so the command names none.
 const ALTER_CONFIGS_VERSION: u32 = 8;
@@ -23,7 +23,7 @@ pub struct QuotaChange {
 /// Requires DescribeConfigs on the cluster.
 pub fn list(caller: Caller<'_>) -> Result<Vec<Arc<QuotaRecord>>, ErrorInfo> {
     caller.demand(Operation::DescribeConfigs, Resource::Cluster)?;
-    Ok(caller.gateway.view.read(|state| state.quotas().cloned().collect()))
+    Ok(caller.gateway.cluster.view.read(|state| state.quotas().cloned().collect()))
 }
 
 /// The limits that are set, by Kafka's keys.
@@ -38,7 +38,7 @@ pub async fn alter(
     validate_only: bool,
 ) -> Vec<Result<u64, ErrorInfo>> {
     let authorized = caller.demand(Operation::AlterConfigs, Resource::Cluster);
-    let version = caller.gateway.view.read(|state| state.cluster().map_or(0, |cluster| cluster.version));
+    let version = caller.gateway.cluster.view.read(|state| state.cluster().map_or(0, |cluster| cluster.version));
     let by = caller.principal.asker().filter(|_| version >= ALTER_CONFIGS_VERSION);
     let command = |change: QuotaChange| -> Result<Command, ErrorInfo> {
         let values = change.rates.iter().map(|(key, rate)| value(key, *rate)).collect::<Result<_, _>>()?;

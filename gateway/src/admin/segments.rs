@@ -6,10 +6,11 @@ use esker_types::{ErrorCode, Member, PartitionId};
 use esker_wire::native::{ListSegments, ListedSegments, SegmentCursor, SegmentInfo, SegmentState};
 
 use super::Caller;
-use crate::auth::Resource;
-use crate::gateway::{Gateway, unknown_topic};
-use crate::owners;
+use crate::cluster::unknown_topic;
+use crate::gateway::Gateway;
 use crate::read::lookup;
+use crate::read::owners;
+use crate::security::auth::Resource;
 
 /// Segments in one answer: some 200 bytes each.
 const SEGMENTS_MAX: usize = 2_000;
@@ -18,18 +19,20 @@ pub async fn list(caller: Caller<'_>, request: ListSegments) -> Result<ListedSeg
     caller.demand(Operation::Describe, Resource::Topic(&request.topic))?;
     let gateway = caller.gateway;
     let from = request.from.unwrap_or_default();
-    let wanted = gateway.view.read(|state| wanted(state, &request, from.partition))?;
+    let wanted = gateway.cluster.view.read(|state| wanted(state, &request, from.partition))?;
     let ids: Vec<PartitionId> = wanted.iter().map(|(_, id)| *id).take(SEGMENTS_MAX).collect();
-    let open_bytes = owners::open_bytes(gateway, &ids).await;
+    let open_bytes = owners::open_bytes(&gateway.read, &ids).await;
     let mut segments = Vec::new();
     for (index, id) in wanted {
         let first = if index == from.partition { from.n } else { 0 };
-        let Some(all) = gateway.view.read(|state| state.index(id)) else { continue };
+        let Some(all) = gateway.cluster.view.read(|state| state.index(id)) else { continue };
         let limit = SEGMENTS_MAX + 1 - segments.len().min(SEGMENTS_MAX);
-        let closed = lookup(gateway, |pages| all.closed_from_ordinal(first, limit, pages)).await?;
+        let closed = lookup(&gateway.read, |pages| all.closed_from_ordinal(first, limit, pages)).await?;
         let bytes = open_bytes.get(&id).copied().unwrap_or(0);
-        let listed =
-            gateway.view.read(|state| of_partition(gateway, state, all.record(), &closed, (index, first), bytes));
+        let listed = gateway
+            .cluster
+            .view
+            .read(|state| of_partition(gateway, state, all.record(), &closed, (index, first), bytes));
         segments.extend(listed.into_iter().filter(|s| s.n >= first));
         if segments.len() > SEGMENTS_MAX {
             break;
@@ -67,7 +70,7 @@ fn of_partition(
 ) -> Vec<SegmentInfo> {
     let mut segments: Vec<SegmentInfo> = closed.iter().map(|s| closed_segment(state, record, s, index)).collect();
     segments.extend(record.open.iter().map(|open| {
-        let news = gateway.handles.get(record.id).map(|handle| handle.news()).filter(|news| news.is_ready());
+        let news = gateway.storage.handles.get(record.id).map(|handle| handle.news()).filter(|news| news.is_ready());
         let end_offset = news.map_or(-1, |news| news.high_watermark);
         SegmentInfo { bytes: open_bytes, ..open_segment(state, open, index, end_offset) }
     }));

@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use super::configs::{self, Target};
 use super::placement::placed;
 use super::{Caller, Mutations};
-use crate::auth::Resource;
-use crate::gateway::unknown_topic;
+use crate::cluster::unknown_topic;
 use crate::ids::random;
+use crate::security::auth::Resource;
 
 /// Applies to all items of a request.
 pub struct Options<'a> {
@@ -65,7 +65,7 @@ impl Options<'_> {
 
     async fn await_leaders(&self, caller: Caller<'_>, topics: &[TopicId]) {
         if !self.validate_only && !self.leader_wait.is_zero() {
-            placed(&caller.gateway.view, topics, Instant::now() + self.leader_wait).await;
+            placed(&caller.gateway.cluster.view, topics, Instant::now() + self.leader_wait).await;
         }
     }
 }
@@ -76,7 +76,8 @@ pub async fn create(
     topics: Vec<Result<NewTopic, ErrorInfo>>,
     options: &mut Options<'_>,
 ) -> Vec<Result<Created, ErrorInfo>> {
-    let default = caller.gateway.view.read(|state| state.cluster().map_or(1, |cluster| cluster.default_partitions));
+    let default =
+        caller.gateway.cluster.view.read(|state| state.cluster().map_or(1, |cluster| cluster.default_partitions));
     let (mut commands, mut planned) = (Vec::new(), Vec::new());
     for topic in topics {
         let partitions = topic.as_ref().ok().and_then(|topic| topic.partitions).unwrap_or(default);
@@ -136,7 +137,7 @@ fn deletable(caller: Caller<'_>, topic: &TopicRef) -> Result<Arc<TopicRecord>, E
     let name = match topic {
         TopicRef::Name(name) | TopicRef::Both(name, _) => name,
         TopicRef::Id(id) => {
-            let found = caller.gateway.view.read(|state| state.topic(*id).cloned());
+            let found = caller.gateway.cluster.view.read(|state| state.topic(*id).cloned());
             let found =
                 found.ok_or_else(|| ErrorInfo::new(ErrorCode::UnknownTopicId, format!("no topic has the id {id}")))?;
             if !may_delete_any {
@@ -224,7 +225,9 @@ pub async fn alter(
 
 async fn propose_all(caller: Caller<'_>, commands: Vec<Command>) -> Result<u64, ErrorInfo> {
     let outcomes = caller.propose_each(commands.into_iter().map(Ok).collect()).await;
-    outcomes.into_iter().try_fold(caller.gateway.view.revision(), |revision, outcome| Ok(revision.max(outcome?.0)))
+    outcomes
+        .into_iter()
+        .try_fold(caller.gateway.cluster.view.revision(), |revision, outcome| Ok(revision.max(outcome?.0)))
 }
 
 fn added(topic: &TopicRecord, total: u32) -> usize {
@@ -232,5 +235,5 @@ fn added(topic: &TopicRecord, total: u32) -> usize {
 }
 
 fn by_name(caller: Caller<'_>, name: &str) -> Result<Arc<TopicRecord>, ErrorInfo> {
-    caller.gateway.view.read(|state| state.topic_by_name(name).cloned()).ok_or_else(|| unknown_topic(name))
+    caller.gateway.cluster.view.read(|state| state.topic_by_name(name).cloned()).ok_or_else(|| unknown_topic(name))
 }

@@ -12,9 +12,9 @@ use esker_types::usage::Flow;
 use esker_wire::native::{GetUsage, Usage, UsageBy, UsageName, UsageRow};
 
 use super::Caller;
-use crate::auth::Resource;
-use crate::owners;
-use crate::usage::Seen;
+use crate::read::owners;
+use crate::security::auth::Resource;
+use crate::telemetry::usage::Seen;
 
 /// Rows in one answer, and partitions whose sizes are added up for it: an answer stays near half a MiB.
 const ROWS_MAX: usize = 2_000;
@@ -25,15 +25,15 @@ pub async fn get(caller: Caller<'_>, request: GetUsage) -> Result<Usage, ErrorIn
     if matches!(by, UsageBy::Client | UsageBy::Gateway) {
         caller.demand(Operation::Describe, Resource::Cluster)?;
     }
-    let seen = caller.gateway.everywhere.ask(by == UsageBy::Client).await;
+    let seen = caller.gateway.telemetry.everywhere.ask(by == UsageBy::Client).await;
     let after = request.after.as_ref();
     let (rows, more) = match by {
         UsageBy::Topic => by_topic(caller, &seen, &request).await,
         UsageBy::Partition => {
-            cut(caller.gateway.view.read(|state| by_partition(caller, state, &seen, &request)), after)
+            cut(caller.gateway.cluster.view.read(|state| by_partition(caller, state, &seen, &request)), after)
         }
         UsageBy::Client => cut(by_client(&seen), after),
-        UsageBy::Gateway => cut(caller.gateway.view.read(|state| by_gateway(state, &seen)), after),
+        UsageBy::Gateway => cut(caller.gateway.cluster.view.read(|state| by_gateway(state, &seen)), after),
     };
     Ok(Usage { rows, more, silent: seen.silent.clone() })
 }
@@ -66,7 +66,7 @@ async fn by_topic(caller: Caller<'_>, seen: &Seen, request: &GetUsage) -> (Vec<U
             lag_records: seen.lags.get(&topic.name).copied(),
         }
     };
-    (caller.gateway.view.read(|state| page.topics.iter().map(|topic| row(state, topic)).collect()), page.more)
+    (caller.gateway.cluster.view.read(|state| page.topics.iter().map(|topic| row(state, topic)).collect()), page.more)
 }
 
 /// One answer's worth of the topics that the caller may see.
@@ -80,7 +80,7 @@ pub(super) struct Page {
 impl Page {
     pub async fn of(caller: Caller<'_>, after: &str, internal: bool) -> Self {
         let (mut topics, mut open, mut more) = (Vec::new(), Vec::new(), false);
-        caller.gateway.view.read(|state| {
+        caller.gateway.cluster.view.read(|state| {
             let (mut partitions, wanted) = (0, state.topics().filter(|topic| topic.name.as_str() > after));
             for topic in wanted.filter(|topic| may_see(caller, topic, internal)) {
                 if topics.len() >= ROWS_MAX || partitions >= PARTITIONS_MAX {
@@ -92,7 +92,7 @@ impl Page {
                 topics.push(topic.clone());
             }
         });
-        Self { topics, more, open: owners::open_bytes(caller.gateway, &open).await }
+        Self { topics, more, open: owners::open_bytes(&caller.gateway.read, &open).await }
     }
 
     /// 0 of one that was closed meanwhile: metadata counts it then.

@@ -33,7 +33,7 @@ pub struct UserChange {
 /// The visible users whose names pass `wanted`, in the order of names.
 pub fn list(caller: Caller<'_>, wanted: impl Fn(&str) -> bool) -> Result<Vec<User>, ErrorInfo> {
     let prefix = caller.visible_prefix()?;
-    Ok(caller.gateway.view.read(|state| {
+    Ok(caller.gateway.cluster.view.read(|state| {
         let users = state.users().filter(|user| user.name.starts_with(&prefix) && wanted(&user.name));
         // A user of another tenant, or of none, can have a name with this tenant's prefix.
         let users = users.filter(|user| prefix.is_empty() || user.home() == prefix);

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::access::{Mechanism, Rights};
-use crate::certificates::Names;
+use crate::config::principals::Names;
 
 /// An address for Kafka clients, and who comes in there.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -7,6 +7,7 @@ mod kafka;
 mod listener;
 mod objects;
 mod prices;
+pub mod principals;
 mod tokens;
 mod transactions;
 
@@ -19,7 +20,8 @@ use esker_types::units::{ByteCount, Interval};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::certificates::Names;
+pub(crate) use self::objects::Marks;
+use self::principals::Names;
 
 pub use access::{Mechanism, Rights};
 pub use console::ConsoleConfig;

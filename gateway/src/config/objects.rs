@@ -5,7 +5,14 @@ use esker_types::units::{ByteCount, Interval};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::throttle::Marks;
+/// Shares of a bookie's disk, in percent.
+#[derive(Clone, Copy, Debug)]
+pub struct Marks {
+    /// In use, and producers are slowed down.
+    pub from: u64,
+    /// In use, and they get the least.
+    pub to: u64,
+}
 
 /// Old segments in a bucket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -16,15 +16,15 @@ use esker_types::{Entry, ErrorCode, Member, Offset, PartitionId, SegmentId};
 use esker_wire::batch::split;
 
 use super::ReadError;
+use super::ReadPath;
 use super::before_loss::transactions_after;
 use super::index::lookup;
-use crate::gateway::Gateway;
-use crate::partition::Handle;
-use crate::tail::CachedEntry;
+use crate::storage::partition::Handle;
+use crate::storage::tail::CachedEntry;
 
 /// All that touch [from, to) of `entries`, which were read together.
 pub async fn aborted_in(
-    gateway: &Arc<Gateway>,
+    path: &Arc<ReadPath>,
     handle: &Handle,
     entries: &[CachedEntry],
     (from, to): (Offset, Offset),
@@ -36,7 +36,7 @@ pub async fn aborted_in(
     match entries.first().and_then(|entry| entry.aborted.as_ref()) {
         Some(all) => Ok(all.iter().filter(|a| a.marker >= from && a.first < to).copied().collect()),
         None if entries.iter().take_while(|entry| entry.base_offset < to).any(is_transactional) => {
-            aborted(gateway, handle, from, to).await
+            aborted(path, handle, from, to).await
         }
         None => Ok(Vec::new()),
     }
@@ -47,14 +47,14 @@ fn is_transactional(entry: &CachedEntry) -> bool {
 }
 
 /// All that touch [from, to), in the order of their first records.
-async fn aborted(gateway: &Arc<Gateway>, handle: &Handle, from: Offset, to: Offset) -> Result<Vec<Aborted>, ReadError> {
+async fn aborted(path: &Arc<ReadPath>, handle: &Handle, from: Offset, to: Offset) -> Result<Vec<Aborted>, ReadError> {
     let (newest, known_from) = match handle.closed_only {
         true => (Vec::new(), Offset::MAX),
         false => {
-            let asked = gateway.shards.look(handle.id, move |core| {
+            let asked = path.shards.look(handle.id, move |core| {
                 Some((core.transactions()?.touching(from, to).collect::<Vec<_>>(), core.aborted_known_from()?))
             });
-            asked.await.flatten().ok_or_else(|| gateway.not_owner(handle.id, ErrorCode::NotOwner))?
+            asked.await.flatten().ok_or_else(|| path.cluster.not_owner(handle.id, ErrorCode::NotOwner))?
         }
     };
     let mut found: BTreeMap<(Offset, u64), Aborted> = BTreeMap::new();
@@ -64,10 +64,10 @@ async fn aborted(gateway: &Arc<Gateway>, handle: &Handle, from: Offset, to: Offs
     note(&mut newest.into_iter());
     let mut at = from;
     while at < to.min(known_from) {
-        match place(gateway, handle, at).await? {
+        match place(path, handle, at).await? {
             // The object has the whole list.
             Place::Object { segment, place, end } => {
-                let bucket = gateway.bucket.as_ref().ok_or_else(|| unavailable(at))?;
+                let bucket = path.storage.bucket.as_ref().ok_or_else(|| unavailable(at))?;
                 let footer = bucket.reader.footer(segment, &place, For::Scan).await;
                 let footer = footer.map_err(|e| ErrorInfo::new(ErrorCode::OffsetNotAvailable, e.to_string()))?;
                 if footer.is_compacted() {
@@ -78,14 +78,14 @@ async fn aborted(gateway: &Arc<Gateway>, handle: &Handle, from: Offset, to: Offs
             }
             Place::Copies(end) => {
                 let mut is_decided = false;
-                let info = gateway.view.read(|state| state.partition_info(handle.id));
+                let info = path.cluster.view.read(|state| state.partition_info(handle.id));
                 let before_loss = info.as_ref().and_then(|info| segment_before_loss(info, end));
                 let lost_from = before_loss.map_or(Offset::MAX, |row| row.end_offset);
-                for after in boundaries(gateway, handle.id, end) {
+                for after in boundaries(path, handle.id, end) {
                     if after.base_offset >= lost_from {
                         break;
                     }
-                    let before = transactions(gateway, &after).await?;
+                    let before = transactions(path, &after).await?;
                     note(&mut before.touching(from, to));
                     is_decided = before.undecided_from().is_none_or(|first| first >= to.min(end));
                     if is_decided || after.base_offset >= known_from {
@@ -93,10 +93,10 @@ async fn aborted(gateway: &Arc<Gateway>, handle: &Handle, from: Offset, to: Offs
                     }
                 }
                 if let Some(row) = before_loss.filter(|_| !is_decided) {
-                    let at_loss = transactions_after(gateway, handle, row).await?;
+                    let at_loss = transactions_after(path, handle, row).await?;
                     note(&mut at_loss.touching(from, to));
                 } else if handle.closed_only && !is_decided {
-                    return Err(gateway.not_owner(handle.id, ErrorCode::NotOwner));
+                    return Err(path.cluster.not_owner(handle.id, ErrorCode::NotOwner));
                 }
                 at = end;
             }
@@ -107,8 +107,8 @@ async fn aborted(gateway: &Arc<Gateway>, handle: &Handle, from: Offset, to: Offs
 }
 
 /// All that touch a closed segment, for its object. None: some are open, or it is not known here.
-pub async fn aborted_of(gateway: &Arc<Gateway>, segment: &ClosedSegment) -> Result<Option<Vec<Aborted>>, ReadError> {
-    let Some(handle) = gateway.handles.get(segment.segment.partition) else { return Ok(None) };
+pub async fn aborted_of(path: &Arc<ReadPath>, segment: &ClosedSegment) -> Result<Option<Vec<Aborted>>, ReadError> {
+    let Some(handle) = path.storage.handles.get(segment.segment.partition) else { return Ok(None) };
     let news = handle.news();
     if !news.is_ready() || news.last_stable < segment.end_offset {
         return Ok(None);
@@ -116,7 +116,7 @@ pub async fn aborted_of(gateway: &Arc<Gateway>, segment: &ClosedSegment) -> Resu
     if segment.rewritten.is_some() {
         return Ok(Some(Vec::new()));
     }
-    aborted(gateway, &handle, segment.base_offset, segment.end_offset).await.map(Some)
+    aborted(path, &handle, segment.base_offset, segment.end_offset).await.map(Some)
 }
 
 /// How far any gateway can serve what is closed of a partition. For readers of committed records that is at least up to the first
@@ -129,11 +129,11 @@ pub fn closed_end(state: &State, record: &PartitionRecord, committed: bool) -> O
 }
 
 /// The same for readers of committed records, where bookies have more than the bucket.
-pub async fn decided_end(gateway: &Gateway, record: &PartitionRecord) -> Option<Offset> {
-    let in_objects = gateway.view.read(|state| closed_end(state, record, true))?;
-    for boundary in boundaries(gateway, record.id, in_objects).into_iter().rev() {
+pub async fn decided_end(path: &ReadPath, record: &PartitionRecord) -> Option<Offset> {
+    let in_objects = path.cluster.view.read(|state| closed_end(state, record, true))?;
+    for boundary in boundaries(path, record.id, in_objects).into_iter().rev() {
         // The open segment may hold nothing yet.
-        if let Ok(before) = transactions(gateway, &boundary).await {
+        if let Ok(before) = transactions(path, &boundary).await {
             return Some(before.undecided_from().unwrap_or(Offset::MAX).min(boundary.base_offset).max(in_objects));
         }
     }
@@ -153,9 +153,9 @@ enum Place {
     Gap(Offset),
 }
 
-async fn place(gateway: &Gateway, handle: &Handle, at: Offset) -> Result<Place, ReadError> {
-    let index = gateway.view.read(|state| state.index(handle.id)).ok_or_else(|| unavailable(at))?;
-    let segment = match lookup(gateway, |pages| index.segment_from(at, pages)).await? {
+async fn place(path: &ReadPath, handle: &Handle, at: Offset) -> Result<Place, ReadError> {
+    let index = path.cluster.view.read(|state| state.index(handle.id)).ok_or_else(|| unavailable(at))?;
+    let segment = match lookup(path, |pages| index.segment_from(at, pages)).await? {
         Some(segment) if segment.base_offset <= at => segment,
         // The segment was deleted after its records were read, or the metadata here does not show it closed yet. Without
         // its list, aborted records would pass for committed ones.
@@ -178,8 +178,8 @@ struct Boundary {
 }
 
 /// From an offset on, the open segment too.
-fn boundaries(gateway: &Gateway, partition: PartitionId, from: Offset) -> Vec<Boundary> {
-    gateway.view.read(|state| {
+fn boundaries(path: &ReadPath, partition: PartitionId, from: Offset) -> Vec<Boundary> {
+    path.cluster.view.read(|state| {
         let closed = state.chain(partition).map(|row| Boundary {
             segment: row.stored(),
             members: row.holders.clone(),
@@ -194,9 +194,9 @@ fn boundaries(gateway: &Gateway, partition: PartitionId, from: Offset) -> Vec<Bo
     })
 }
 
-async fn transactions(gateway: &Gateway, boundary: &Boundary) -> Result<Transactions, ReadError> {
+async fn transactions(path: &ReadPath, boundary: &Boundary) -> Result<Transactions, ReadError> {
     let range = ReadRange { segment: boundary.segment, from: 0, to: 1, bytes_max: 1 };
-    let read = gateway.bookies.read(&boundary.members, range).await;
+    let read = path.storage.bookies.read(&boundary.members, range).await;
     let entries = read.map_err(|failure| ErrorInfo::new(ErrorCode::OffsetNotAvailable, failure.to_string()))?;
     let entry = entries.into_iter().next().and_then(|bytes| Entry::parse(bytes).ok());
     entry.and_then(|entry| transactions_before(&entry)).ok_or_else(|| unavailable(boundary.base_offset))

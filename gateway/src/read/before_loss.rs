@@ -11,14 +11,14 @@ use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
 use super::ReadError;
-use crate::gateway::Gateway;
-use crate::partition::Handle;
+use super::ReadPath;
+use crate::storage::partition::Handle;
 
 const READ_BYTES: u32 = 1 << 20;
 
 /// The transactions at the end of `row`. The leader replays the segment once and caches the result.
 pub(super) async fn transactions_after(
-    gateway: &Gateway,
+    path: &ReadPath,
     handle: &Handle,
     row: &ClosedSegment,
 ) -> Result<Arc<Transactions>, ReadError> {
@@ -28,7 +28,7 @@ pub(super) async fn transactions_after(
     }
     // This handle lasts for one request, so every fetch would repeat the replay.
     if handle.closed_only {
-        return Err(gateway.not_owner(handle.id, ErrorCode::NotOwner));
+        return Err(path.cluster.not_owner(handle.id, ErrorCode::NotOwner));
     }
     if let Some(cached) = handle.before_loss.lock().get(&row.segment.n) {
         return Ok(cached.clone());
@@ -36,7 +36,7 @@ pub(super) async fn transactions_after(
     let mut replay = LossReplay::new(row);
     while let Some(ReadRequest { member, from, to }) = replay.request() {
         let range = ReadRange { segment: row.segment, from, to, bytes_max: READ_BYTES };
-        let read = gateway.bookies.read_from(member, range).await;
+        let read = path.storage.bookies.read_from(member, range).await;
         replay.on_read(read.map_or(ReadOutcome::Failed, ReadOutcome::Data));
     }
     let transactions = Arc::new(replay.finish().ok_or_else(|| {

@@ -9,13 +9,13 @@ use esker_types::transactions::Aborted;
 use esker_types::{ErrorCode, Offset, PartitionId, SegmentId};
 
 use super::ReadError;
+use super::ReadPath;
 use super::cold::readable;
-use crate::gateway::Gateway;
-use crate::tail::CachedEntry;
+use crate::storage::tail::CachedEntry;
 
 /// A run of segments that are read one behind the other.
 pub(super) struct BucketCursor {
-    gateway: Arc<Gateway>,
+    path: Arc<ReadPath>,
     scan: Scan,
     /// What the next call must ask for.
     pub offset: Offset,
@@ -27,36 +27,36 @@ pub(super) struct BucketCursor {
 
 impl BucketCursor {
     /// None: no bucket is configured here.
-    fn new(gateway: &Arc<Gateway>, offset: Offset) -> Result<Self, ReadError> {
-        let bucket = gateway.bucket.as_ref().ok_or_else(|| {
+    fn new(path: &Arc<ReadPath>, offset: Offset) -> Result<Self, ReadError> {
+        let bucket = path.storage.bucket.as_ref().ok_or_else(|| {
             let message = "this gateway knows no bucket: set objects.url as on the others";
             ErrorInfo::new(ErrorCode::OffsetNotAvailable, message)
         })?;
         let scan = bucket.reader.scan(Start::Offset(offset), For::Scan);
-        Ok(Self { gateway: gateway.clone(), scan, offset, fed_to: offset, begun: false })
+        Ok(Self { path: path.clone(), scan, offset, fed_to: offset, begun: false })
     }
 
     /// At a segment whose place metadata knows.
     pub fn at_object(
-        gateway: &Arc<Gateway>,
+        path: &Arc<ReadPath>,
         offset: Offset,
         segment: SegmentId,
         place: ObjectPlace,
         end: Offset,
     ) -> Result<Self, ReadError> {
-        let mut cursor = Self::new(gateway, offset)?;
+        let mut cursor = Self::new(path, offset)?;
         cursor.feed(segment, place, end);
         Ok(cursor)
     }
 
     /// At a segment that the manifest finds. None: it is in a gap, and the next segment begins at the offset given.
     pub async fn at_root(
-        gateway: &Arc<Gateway>,
+        path: &Arc<ReadPath>,
         offset: Offset,
         partition: PartitionId,
         root: &RootPlace,
     ) -> Result<Option<Self>, ReadError> {
-        let mut cursor = Self::new(gateway, offset)?;
+        let mut cursor = Self::new(path, offset)?;
         Ok(cursor.feed_from(partition, root, offset).await?.then_some(cursor))
     }
 
@@ -67,7 +67,7 @@ impl BucketCursor {
 
     async fn feed_from(&mut self, partition: PartitionId, root: &RootPlace, offset: Offset) -> Result<bool, ReadError> {
         let reader = self.reader()?;
-        match reader.segment_at(root, offset, For::Scan).await.map_err(|e| failed(&self.gateway, &e))? {
+        match reader.segment_at(root, offset, For::Scan).await.map_err(|e| failed(&self.path, &e))? {
             Some(entry) => {
                 self.feed(SegmentId { partition, n: entry.n }, entry.place, entry.end_offset);
                 Ok(true)
@@ -77,7 +77,7 @@ impl BucketCursor {
     }
 
     fn reader(&self) -> Result<Reader, ReadError> {
-        let bucket = self.gateway.bucket.as_ref();
+        let bucket = self.path.storage.bucket.as_ref();
         bucket.map(|bucket| bucket.reader.clone()).ok_or_else(|| ErrorInfo::new(ErrorCode::Internal, "no bucket"))
     }
 
@@ -91,8 +91,8 @@ impl BucketCursor {
             if self.scan.hungry() {
                 self.feed_next(partition).await;
             }
-            self.gateway.metrics.object_reads.inc();
-            let Some(block) = self.scan.next().await.map_err(|e| failed(&self.gateway, &e))? else {
+            self.path.metrics.object_reads.inc();
+            let Some(block) = self.scan.next().await.map_err(|e| failed(&self.path, &e))? else {
                 return Ok(Vec::new());
             };
             let entries: Result<Vec<_>, _> = block.entries().map(|entry| entry.map(|entry| entry.bytes)).collect();
@@ -115,7 +115,7 @@ impl BucketCursor {
     /// Reading ahead goes on over the end of a segment. What can't be told now is asked for when it is needed.
     async fn feed_next(&mut self, partition: PartitionId) {
         let at = self.fed_to;
-        let (row, root) = self.gateway.view.read(|state| {
+        let (row, root) = self.path.cluster.view.read(|state| {
             let row = state.chain(partition).find(|row| row.end_offset > at).filter(|row| row.base_offset <= at);
             let root = state.partition(partition).and_then(|record| record.root.clone());
             let kept = state.partition(partition).map_or(0, |record| record.copies_from);
@@ -129,7 +129,7 @@ impl BucketCursor {
             }
             (None, Some(root)) if at < root.end_offset => {
                 let on_bookies =
-                    self.gateway.view.read(|state| state.chain(partition).any(|row| row.base_offset <= at));
+                    self.path.cluster.view.read(|state| state.chain(partition).any(|row| row.base_offset <= at));
                 if !on_bookies && let Err(error) = self.feed_from(partition, &root, at).await {
                     tracing::debug!(%partition, reason = error.message, "not reading ahead");
                 }
@@ -139,8 +139,8 @@ impl BucketCursor {
     }
 }
 
-fn failed(gateway: &Gateway, error: &esker_cache::Error) -> ReadError {
-    gateway.metrics.object_read_failures.inc();
+fn failed(path: &ReadPath, error: &esker_cache::Error) -> ReadError {
+    path.metrics.object_read_failures.inc();
     // Acked records are somewhere: a reason to wait, never "not there" (R15).
     ErrorInfo::new(ErrorCode::OffsetNotAvailable, error.to_string())
 }

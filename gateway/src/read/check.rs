@@ -13,9 +13,9 @@ use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Offset, PageKey, PartitionId, SegmentId};
 
 use super::ReadError;
-use crate::bucket::{Bucket, Unreadable};
-use crate::gateway::Gateway;
-use crate::partition::Handle;
+use super::ReadPath;
+use crate::storage::bucket::{Bucket, Unreadable};
+use crate::storage::partition::Handle;
 
 /// Pages kept between steps: a few paths from the root to a leaf.
 const PAGES_MAX: usize = 32;
@@ -43,7 +43,7 @@ pub struct Checked {
 
 /// Walks the objects of one partition. Each step uses the current metadata, so retention and compaction can run meanwhile.
 pub struct Checker<'a> {
-    gateway: &'a Gateway,
+    path: &'a ReadPath,
     bucket: &'a Bucket,
     partition: PartitionId,
     depth: Depth,
@@ -60,19 +60,19 @@ struct Stored {
 }
 
 /// Replaces the retriable error of a failed read with a fatal one if the cause is a missing or corrupt object.
-pub(super) async fn explain(gateway: &Gateway, handle: &Handle, offset: Offset, error: ReadError) -> ReadError {
+pub(super) async fn explain(path: &ReadPath, handle: &Handle, offset: Offset, error: ReadError) -> ReadError {
     let suspect = error.error_code() == Some(ErrorCode::OffsetNotAvailable);
-    let Some(bucket) = gateway.bucket.as_ref().filter(|bucket| suspect && bucket.reader.has_recent_loss()) else {
+    let Some(bucket) = path.storage.bucket.as_ref().filter(|bucket| suspect && bucket.reader.has_recent_loss()) else {
         return error;
     };
-    let checked = Checker::new(gateway, bucket, handle.id, Depth::Cached).step(offset).await;
+    let checked = Checker::new(path, bucket, handle.id, Depth::Cached).step(offset).await;
     let found = checked.ok().flatten().and_then(|checked| checked.unreadable);
     let Some(found) = found.filter(|found| !found.is_redundant && found.offsets.contains(&offset)) else {
         return error;
     };
     // The leader reports it and raises the condition.
     if handle.closed_only {
-        return gateway.not_owner(handle.id, ErrorCode::NotOwner);
+        return path.cluster.not_owner(handle.id, ErrorCode::NotOwner);
     }
     if !bucket.findings.confirms(&found) {
         return error;
@@ -84,8 +84,8 @@ pub(super) async fn explain(gateway: &Gateway, handle: &Handle, offset: Offset, 
 }
 
 impl<'a> Checker<'a> {
-    pub fn new(gateway: &'a Gateway, bucket: &'a Bucket, partition: PartitionId, depth: Depth) -> Self {
-        Self { gateway, bucket, partition, depth, pages: BTreeMap::new(), footer: None }
+    pub fn new(path: &'a ReadPath, bucket: &'a Bucket, partition: PartitionId, depth: Depth) -> Self {
+        Self { path, bucket, partition, depth, pages: BTreeMap::new(), footer: None }
     }
 
     /// Checks the first offset from `offset` on that is in the bucket and not declared lost. None: there is none.
@@ -101,7 +101,9 @@ impl<'a> Checker<'a> {
     }
 
     async fn attempt(&mut self, offset: Offset) -> Result<Option<Checked>, Error> {
-        let Some(info) = self.gateway.view.read(|state| state.partition_info(self.partition)) else { return Ok(None) };
+        let Some(info) = self.path.cluster.view.read(|state| state.partition_info(self.partition)) else {
+            return Ok(None);
+        };
         let record = &info.record;
         let offset = first_kept(record, offset);
         let in_manifest = record.root.as_ref().filter(|root| offset < root.end_offset.min(rows_from(&info)));
@@ -163,7 +165,7 @@ impl<'a> Checker<'a> {
         };
         // Compaction, and a leader that recovers the last segment, cannot work with a part of a segment.
         let is_last = record.last.as_ref().is_some_and(|last| last.n == stored.n);
-        let compaction = self.gateway.view.read(|state| state.topic(record.topic)?.settings.compaction());
+        let compaction = self.path.cluster.view.read(|state| state.topic(record.topic)?.settings.compaction());
         if is_last || compaction.is_some() {
             offsets = stored.offsets.clone();
         }
@@ -220,7 +222,7 @@ impl<'a> Checker<'a> {
     }
 
     fn name(&self, record: &PartitionRecord) -> String {
-        let topic = self.gateway.view.read(|state| state.topic(record.topic).map(|topic| topic.name.clone()));
+        let topic = self.path.cluster.view.read(|state| state.topic(record.topic).map(|topic| topic.name.clone()));
         format!("{}/{}", topic.unwrap_or_default(), record.index)
     }
 }

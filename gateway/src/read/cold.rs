@@ -11,16 +11,16 @@ use esker_types::{EntryHeader, EntryId, EntryKind, ErrorCode, Offset};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use super::ReadPath;
 use super::bucket::BucketCursor;
 use super::{Chunk, ReadError, Source};
-use crate::gateway::Gateway;
-use crate::partition::Handle;
-use crate::shard::Control;
-use crate::tail::CachedEntry;
+use crate::storage::partition::Handle;
+use crate::storage::tail::CachedEntry;
+use crate::write::shard::Control;
 
 /// Reads one partition from bookies and the bucket, forward, and keeps reads ahead of its client.
 pub struct ColdReader {
-    gateway: Arc<Gateway>,
+    path: Arc<ReadPath>,
     handle: Arc<Handle>,
     cursor: Option<Cursor>,
     bucket: Option<BucketCursor>,
@@ -49,8 +49,8 @@ impl Drop for Cursor {
 const SCAN_MAX: u64 = 2;
 
 impl ColdReader {
-    pub fn new(gateway: Arc<Gateway>, handle: Arc<Handle>) -> Self {
-        Self { gateway, handle, cursor: None, bucket: None, source: Source::Bookies }
+    pub fn new(path: Arc<ReadPath>, handle: Arc<Handle>) -> Self {
+        Self { path, handle, cursor: None, bucket: None, source: Source::Bookies }
     }
 
     /// Where what was read last came from.
@@ -62,7 +62,7 @@ impl ColdReader {
     pub async fn read(&mut self, offset: Offset) -> Result<Chunk, ReadError> {
         // One of the places where the offset should be did not give it: the next one is the last that is asked.
         let mut missed = false;
-        self.gateway.pace.on_read();
+        self.path.storage.pace.on_read();
         loop {
             if let Some(mut bucket) = self.bucket.take().filter(|bucket| bucket.offset == offset) {
                 let partition = self.handle.id;
@@ -70,7 +70,7 @@ impl ColdReader {
                     let found = bucket.read(partition).await;
                     (bucket, found)
                 };
-                let Some((bucket, found)) = self.gateway.replay_threads.run(read).await else {
+                let Some((bucket, found)) = self.path.storage.replay_threads.run(read).await else {
                     return Err(ErrorInfo::new(ErrorCode::OffsetNotAvailable, "the read was given up"));
                 };
                 match found {
@@ -116,12 +116,12 @@ impl ColdReader {
                 (Ok(entries), object) => {
                     // Who reads what is in the bucket already replays: the budget of replays holds for it here too.
                     self.source = if object.is_some() { Source::Copies } else { Source::Bookies };
-                    if let (Some(_), Some(bucket)) = (object, &self.gateway.bucket) {
+                    if let (Some(_), Some(bucket)) = (object, &self.path.storage.bucket) {
                         bucket.reader.pass(For::Scan, entries.iter().map(|entry| entry.len() as u64).sum()).await;
                     }
                     entries
                 }
-                (Err(_), Some(_)) if !missed && self.gateway.bucket.is_some() => {
+                (Err(_), Some(_)) if !missed && self.path.storage.bucket.is_some() => {
                     (self.bucket, missed) = (Some(self.object(offset, &cursor.place)?), true);
                     continue;
                 }
@@ -171,7 +171,8 @@ impl ColdReader {
 
     fn has_moved(&self, place: &SegmentPlace) -> bool {
         let stored = |row: &Arc<ClosedSegment>| row.stored();
-        !place.open && self.gateway.view.read(|state| state.segment(place.segment).map(stored)) != Some(place.stored)
+        !place.open
+            && self.path.cluster.view.read(|state| state.segment(place.segment).map(stored)) != Some(place.stored)
     }
 
     fn object(&self, offset: Offset, place: &SegmentPlace) -> Result<BucketCursor, ReadError> {
@@ -179,12 +180,12 @@ impl ColdReader {
             let message = format!("segment {} has neither copies nor an object", place.segment);
             return Err(ErrorInfo::new(ErrorCode::OffsetNotAvailable, message));
         };
-        BucketCursor::at_object(&self.gateway, offset, place.segment, object, place.end_offset)
+        BucketCursor::at_object(&self.path, offset, place.segment, object, place.end_offset)
     }
 
     /// A manifest without the offset is an older one than the record that pointed to it: never "not there".
     async fn folded(&self, offset: Offset, root: &RootPlace) -> Result<Option<BucketCursor>, ReadError> {
-        match BucketCursor::at_root(&self.gateway, offset, self.handle.id, root).await? {
+        match BucketCursor::at_root(&self.path, offset, self.handle.id, root).await? {
             Some(cursor) => Ok(Some(cursor)),
             None => {
                 let message = format!("offset {offset} is not in the manifest of partition {}", self.handle.id);
@@ -196,17 +197,17 @@ impl ColdReader {
     /// Asks the partition's owner core, which knows what may be served.
     async fn locate(&self, offset: Offset) -> Result<Location, ReadError> {
         if self.handle.closed_only {
-            let info = self.gateway.view.read(|state| state.partition_info(self.handle.id));
+            let info = self.path.cluster.view.read(|state| state.partition_info(self.handle.id));
             let readable = info.as_ref().filter(|info| offset >= info.record.log_start);
             let found = readable.and_then(|info| locate_closed(info, offset));
-            return found.ok_or_else(|| self.gateway.not_owner(self.handle.id, ErrorCode::NotOwner));
+            return found.ok_or_else(|| self.path.cluster.not_owner(self.handle.id, ErrorCode::NotOwner));
         }
         let (reply, answer) = oneshot::channel();
-        self.gateway.shards.tell(self.handle.id, Control::Locate { partition: self.handle.id, offset, reply }).await;
+        self.path.shards.tell(self.handle.id, Control::Locate { partition: self.handle.id, offset, reply }).await;
         match answer.await {
             Ok(Ok(location)) => Ok(location),
             Ok(Err(refusal)) => Err(ErrorInfo::new(refusal.code, refusal.reason)),
-            Err(_) => Err(self.gateway.not_owner(self.handle.id, ErrorCode::NotOwner)),
+            Err(_) => Err(self.path.cluster.not_owner(self.handle.id, ErrorCode::NotOwner)),
         }
     }
 
@@ -217,7 +218,7 @@ impl ColdReader {
         while offset > place.base_offset && high - low > SCAN_MAX {
             let middle = low + (high - low) / 2;
             let range = ReadRange { segment: place.stored, from: middle, to: middle + 1, bytes_max: 1 };
-            let entry = self.gateway.bookies.read(&place.copies, range).await.map_err(|e| self.failed(&e))?;
+            let entry = self.path.storage.bookies.read(&place.copies, range).await.map_err(|e| self.failed(&e))?;
             let base = entry.first().and_then(|bytes| EntryHeader::decode(bytes).ok()).map(|header| header.base_offset);
             match base {
                 Some(base) if base <= offset => low = middle,
@@ -229,7 +230,7 @@ impl ColdReader {
     }
 
     async fn fetch(&self, cursor: &mut Cursor) -> Result<Vec<Bytes>, ReadError> {
-        self.gateway.metrics.bookie_reads.inc();
+        self.path.metrics.bookie_reads.inc();
         let read = match cursor.ahead.take() {
             Some(ahead) => match ahead.await {
                 Ok(read) => read,
@@ -240,7 +241,7 @@ impl ColdReader {
             },
             None => {
                 let copies = self.copies(cursor);
-                self.gateway.bookies.read(&copies, self.range(cursor)).await
+                self.path.storage.bookies.read(&copies, self.range(cursor)).await
             }
         };
         read.map_err(|failure| self.failed(&failure))
@@ -249,7 +250,7 @@ impl ColdReader {
     /// Starts the next read of the same segment, so that it is there when the client has taken what we have.
     fn read_ahead(&self, cursor: &mut Cursor) {
         if cursor.next < cursor.place.entries {
-            let (bookies, copies, range) = (self.gateway.bookies.clone(), self.copies(cursor), self.range(cursor));
+            let (bookies, copies, range) = (self.path.storage.bookies.clone(), self.copies(cursor), self.range(cursor));
             cursor.ahead = Some(tokio::spawn(async move { bookies.read(&copies, range).await }));
         }
     }
@@ -265,12 +266,12 @@ impl ColdReader {
     }
 
     fn range(&self, cursor: &Cursor) -> ReadRange {
-        let bytes_max = u32::try_from(self.gateway.config.read.ahead_bytes.0).unwrap_or(u32::MAX);
+        let bytes_max = u32::try_from(self.path.config.read.ahead_bytes.0).unwrap_or(u32::MAX);
         ReadRange { segment: cursor.place.stored, from: cursor.next, to: cursor.place.entries, bytes_max }
     }
 
     fn failed(&self, failure: &ReadFailure) -> ReadError {
-        self.gateway.metrics.bookie_read_failures.inc();
+        self.path.metrics.bookie_read_failures.inc();
         // Acked entries are somewhere; that nobody shows them now is a reason to wait, never "not there".
         ErrorInfo::new(ErrorCode::OffsetNotAvailable, failure.to_string())
     }

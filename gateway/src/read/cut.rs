@@ -8,7 +8,7 @@ use esker_types::Offset;
 use esker_types::error::ErrorInfo;
 use esker_wire::batch::{Batch, BatchHeader};
 
-use crate::tail::CachedEntry;
+use crate::storage::tail::CachedEntry;
 
 /// Batches that are sent as they lie.
 #[derive(Debug, Default, PartialEq, Eq)]

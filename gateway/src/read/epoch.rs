@@ -4,22 +4,22 @@ use std::sync::Arc;
 
 use esker_types::{Epoch, Offset};
 
+use super::ReadPath;
 use super::index::{index_of, lookup};
 use super::time::batches;
 use super::{PartitionReader, ReadError};
-use crate::gateway::Gateway;
-use crate::partition::{Handle, News};
+use crate::storage::partition::{Handle, News};
 
 /// The highest epoch up to `epoch` that has records (`epoch` itself if none has), and the offset of the first batch with a
 /// higher epoch, or else the high watermark. A consumer takes an offset below its position for a truncated log.
 pub async fn end_of_epoch(
-    gateway: &Arc<Gateway>,
+    path: &Arc<ReadPath>,
     handle: &Arc<Handle>,
     news: News,
     epoch: Epoch,
 ) -> Result<(Epoch, Offset), ReadError> {
-    let index = index_of(gateway, handle, news)?;
-    let boundary = lookup(gateway, |pages| index.epoch_boundary(epoch, pages)).await?;
+    let index = index_of(path, handle, news)?;
+    let boundary = lookup(path, |pages| index.epoch_boundary(epoch, pages)).await?;
     let mut previous = boundary.previous;
     if boundary.is_exact {
         return Ok((previous.unwrap_or(epoch), boundary.offset.min(news.high_watermark)));
@@ -29,7 +29,7 @@ pub async fn end_of_epoch(
     let (mut low, mut high, mut end) = (boundary.offset, news.high_watermark, news.high_watermark);
     let mut probe = low;
     while low < high {
-        match first_batch(gateway, handle, probe, news.high_watermark).await? {
+        match first_batch(path, handle, probe, news.high_watermark).await? {
             Some((found, _, batch_end)) if found <= epoch => (previous, low) = (Some(found), batch_end),
             Some((_, base_offset, _)) => (high, end) = (probe.min(base_offset), base_offset.max(boundary.offset)),
             None => high = probe,
@@ -41,13 +41,13 @@ pub async fn end_of_epoch(
 
 /// Leader epoch, base offset and end offset of the first batch that ends above `from`.
 async fn first_batch(
-    gateway: &Arc<Gateway>,
+    path: &Arc<ReadPath>,
     handle: &Arc<Handle>,
     from: Offset,
     to: Offset,
 ) -> Result<Option<(Epoch, Offset, Offset)>, ReadError> {
     let (mut reader, mut at) = (PartitionReader::default(), from);
-    while let Some(entries) = reader.next(gateway, handle, at..to, 1).await? {
+    while let Some(entries) = reader.next(path, handle, at..to, 1).await? {
         at = entries.last().map_or(to, |last| last.end_offset);
         for entry in &entries {
             for batch in batches(&entry.batches) {

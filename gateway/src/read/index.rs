@@ -7,19 +7,19 @@ use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
 use super::ReadError;
-use crate::gateway::Gateway;
-use crate::partition::{Handle, News};
+use super::ReadPath;
+use crate::storage::partition::{Handle, News};
 
 /// The index of a partition, including the open segment up to the high watermark of `news`.
-pub fn index_of(gateway: &Gateway, handle: &Handle, news: News) -> Result<SegmentIndex, ReadError> {
-    let index = gateway.view.read(|state| state.index(handle.id));
-    let index = index.ok_or_else(|| gateway.not_owner(handle.id, ErrorCode::NotOwner))?;
+pub fn index_of(path: &ReadPath, handle: &Handle, news: News) -> Result<SegmentIndex, ReadError> {
+    let index = path.cluster.view.read(|state| state.index(handle.id));
+    let index = index.ok_or_else(|| path.cluster.not_owner(handle.id, ErrorCode::NotOwner))?;
     Ok(index.with_bounds(news.log_start, news.high_watermark))
 }
 
 /// Runs a lookup in a [`SegmentIndex`]. It reads from the bucket only if the result depends on the manifest.
-pub async fn lookup<T>(gateway: &Gateway, find: impl Fn(&LoadedPages) -> Result<T, Need>) -> Result<T, ReadError> {
-    let found = match &gateway.bucket {
+pub async fn lookup<T>(path: &ReadPath, find: impl Fn(&LoadedPages) -> Result<T, Need>) -> Result<T, ReadError> {
+    let found = match &path.storage.bucket {
         Some(bucket) => bucket.reader.lookup(For::Scan, find).await.map_err(|error| error.to_string()),
         None => find(&LoadedPages::default()).map_err(|Need(page)| {
             format!("cannot read manifest page {}: set objects.url on this gateway as on the others", page.key)

@@ -10,6 +10,7 @@ mod cut;
 mod epoch;
 mod index;
 mod next_record;
+pub mod owners;
 mod partition;
 mod position;
 mod time;
@@ -25,11 +26,31 @@ pub use partition::{PartitionReader, skip_gap};
 pub use position::{Found, find_position, out_of_range, outside};
 pub use time::{at_max_timestamp, first_at_time};
 
+use std::sync::Arc;
+
 use esker_types::Offset;
 use esker_types::error::ErrorInfo;
 
-use crate::tail::CachedEntry;
-use crate::usage::Tier;
+use crate::admission::Admission;
+use crate::cluster::Cluster;
+use crate::config::Config;
+use crate::storage::Storage;
+use crate::storage::tail::CachedEntry;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::usage::Tier;
+use crate::write::shard::Shards;
+
+/// What the read path uses.
+pub struct ReadPath {
+    pub config: Arc<Config>,
+    pub metrics: Metrics,
+    pub storage: Arc<Storage>,
+    pub cluster: Arc<Cluster>,
+    /// Only a partition's shard knows its open segment.
+    pub shards: Shards,
+    /// Bounds decompression for lookups by time.
+    pub admission: Arc<Admission>,
+}
 
 /// What lies at an offset.
 #[derive(Debug)]

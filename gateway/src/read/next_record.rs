@@ -6,10 +6,10 @@ use std::sync::Arc;
 use esker_types::Offset;
 use esker_types::moves::NextRecord;
 
+use super::ReadPath;
 use super::time::batches;
 use super::{PartitionReader, ReadError, aborted_in};
-use crate::gateway::Gateway;
-use crate::partition::{Handle, News};
+use crate::storage::partition::{Handle, News};
 
 /// Reads of one search. The next search continues where this one stopped.
 const READS_MAX: usize = 4;
@@ -18,19 +18,18 @@ const READ_BYTES: usize = 64 << 10;
 
 /// Searches from `from` up to the last stable offset.
 pub async fn next_record(
-    gateway: &Arc<Gateway>,
+    path: &Arc<ReadPath>,
     handle: &Arc<Handle>,
     news: News,
     from: Offset,
 ) -> Result<NextRecord, ReadError> {
     let (mut reader, mut at, end) = (PartitionReader::default(), from.max(news.log_start), news.last_stable);
     for _ in 0..READS_MAX {
-        let Some(entries) = reader.next(gateway, handle, at..end, READ_BYTES).await? else {
+        let Some(entries) = reader.next(path, handle, at..end, READ_BYTES).await? else {
             return Ok(NextRecord { offset: at.max(end), found: false });
         };
         let to = entries.last().map_or(end, |last| last.end_offset).min(end);
-        let aborted =
-            if news.has_aborted { aborted_in(gateway, handle, &entries, (at, to)).await? } else { Vec::new() };
+        let aborted = if news.has_aborted { aborted_in(path, handle, &entries, (at, to)).await? } else { Vec::new() };
         for entry in &entries {
             for batch in batches(&entry.batches) {
                 let batch = batch?;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use esker_types::Offset;
 use esker_wire::batch::split;
 
+use super::ReadPath;
 use super::check::explain;
 use super::{Chunk, ColdReader, ReadError, Source};
-use crate::gateway::Gateway;
-use crate::partition::Handle;
-use crate::tail::CachedEntry;
+use crate::storage::partition::Handle;
+use crate::storage::tail::CachedEntry;
 
 /// Reads one partition forward: what the tail cache has from there, all else from bookies and the bucket. Making one costs
 /// nothing. It must be given the same handle each time.
@@ -29,24 +29,24 @@ impl PartitionReader {
     /// and one entry at least, others as much as comes at once.
     pub async fn read(
         &mut self,
-        gateway: &Arc<Gateway>,
+        path: &Arc<ReadPath>,
         handle: &Arc<Handle>,
         span: Range<Offset>,
         bytes_max: usize,
     ) -> Result<Chunk, ReadError> {
         // What is cached of another owner's partition may be from a time when it was ours, and we wrote what was never acked.
         if !handle.closed_only
-            && let Some(entries) = gateway.tail.read(handle.id, span.start, span.end, bytes_max)
+            && let Some(entries) = path.storage.tail.read(handle.id, span.start, span.end, bytes_max)
         {
             self.source = Source::Tail;
             return Ok(Chunk::Entries(entries));
         }
-        let cold = self.cold.get_or_insert_with(|| Box::new(ColdReader::new(gateway.clone(), handle.clone())));
+        let cold = self.cold.get_or_insert_with(|| Box::new(ColdReader::new(path.clone(), handle.clone())));
         let chunk = cold.read(span.start).await;
         self.source = cold.source();
         match chunk {
             // Boxed, so that the futures of ordinary reads stay small.
-            Err(error) => Err(Box::pin(explain(gateway, handle, span.start, error)).await),
+            Err(error) => Err(Box::pin(explain(path, handle, span.start, error)).await),
             chunk => chunk,
         }
     }
@@ -55,24 +55,24 @@ impl PartitionReader {
     /// there are no more.
     pub async fn next(
         &mut self,
-        gateway: &Arc<Gateway>,
+        path: &Arc<ReadPath>,
         handle: &Arc<Handle>,
         mut span: Range<Offset>,
         bytes_max: usize,
     ) -> Result<Option<Vec<CachedEntry>>, ReadError> {
-        self.next_after_gap(gateway, handle, &mut span, bytes_max).await
+        self.next_after_gap(path, handle, &mut span, bytes_max).await
     }
 
     /// Like [`PartitionReader::next`], and moves the start of `span` past the offsets that hold no record.
     pub async fn next_after_gap(
         &mut self,
-        gateway: &Arc<Gateway>,
+        path: &Arc<ReadPath>,
         handle: &Arc<Handle>,
         span: &mut Range<Offset>,
         bytes_max: usize,
     ) -> Result<Option<Vec<CachedEntry>>, ReadError> {
         while !span.is_empty() {
-            match self.read(gateway, handle, span.clone(), bytes_max).await? {
+            match self.read(path, handle, span.clone(), bytes_max).await? {
                 Chunk::Entries(entries) => {
                     if skip_gap(&entries, &mut span.start) {
                         return Ok(Some(entries));

@@ -6,9 +6,9 @@ use esker_types::{ErrorCode, Offset};
 use esker_wire::native::Position;
 
 use super::ReadError;
+use super::ReadPath;
 use super::time::first_at_time;
-use crate::gateway::Gateway;
-use crate::partition::{Handle, News};
+use crate::storage::partition::{Handle, News};
 
 /// What a position stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl Found {
 
 /// Turns a position into an offset, in a partition that is ready.
 pub async fn find_position(
-    gateway: &Arc<Gateway>,
+    path: &Arc<ReadPath>,
     handle: &Arc<Handle>,
     news: News,
     at: Position,
@@ -39,9 +39,9 @@ pub async fn find_position(
         Position::Earliest(_) => found(news.log_start),
         Position::Latest(_) => found(news.high_watermark),
         Position::Offset(offset) if (news.log_start..=news.high_watermark).contains(&offset) => found(offset),
-        Position::Offset(offset) => Err(outside(gateway, handle, offset, news).await),
+        Position::Offset(offset) => Err(outside(path, handle, offset, news).await),
         Position::TimeMs(time) => {
-            Ok(first_at_time(gateway, handle, news, time).await?.unwrap_or(Found::at(news.high_watermark)))
+            Ok(first_at_time(path, handle, news, time).await?.unwrap_or(Found::at(news.high_watermark)))
         }
     }
 }
@@ -49,12 +49,12 @@ pub async fn find_position(
 /// What to say of an offset outside `news`. Clients start over somewhere else when they hear `OffsetOutOfRange`, so an
 /// owner that was replaced without knowing it may not say so of an offset that its successor holds (R17): metadata is
 /// asked, linearizably, whether this is still the owner. Below the log start there is nothing to ask: that only grows.
-pub async fn outside(gateway: &Gateway, handle: &Handle, offset: Offset, news: News) -> ErrorInfo {
+pub async fn outside(path: &ReadPath, handle: &Handle, offset: Offset, news: News) -> ErrorInfo {
     if offset < news.log_start {
         return out_of_range(offset, news);
     }
     let query = Query::Partition(PartitionQuery { partition: handle.id });
-    let epoch = match gateway.store.read(query).await {
+    let epoch = match path.cluster.store.read(query).await {
         Ok(Answer::Partition(answer)) => answer.info.map(|info| info.record.epoch),
         _ => {
             let message = format!("can't tell whether offset {offset} is beyond the end: metadata does not answer");
@@ -62,7 +62,7 @@ pub async fn outside(gateway: &Gateway, handle: &Handle, offset: Offset, news: N
         }
     };
     if epoch != Some(news.epoch) {
-        return gateway.not_owner(handle.id, ErrorCode::NotOwner);
+        return path.cluster.not_owner(handle.id, ErrorCode::NotOwner);
     }
     match handle.news() {
         // It was written meanwhile.

@@ -9,11 +9,11 @@ use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Offset};
 use esker_wire::batch::{self, Batch, DecodeLimits};
 
+use super::ReadPath;
 use super::index::{index_of, lookup};
 use super::position::Found;
 use super::{PartitionReader, ReadError};
-use crate::gateway::Gateway;
-use crate::partition::{Handle, News};
+use crate::storage::partition::{Handle, News};
 
 /// Batches whose header may not know of their latest record that a lookup by time keeps in mind.
 const BEFORE_MAX: usize = 8;
@@ -22,20 +22,20 @@ const FILLED_MS_MAX: i64 = 600_000;
 
 /// The first record from the log start on with a timestamp of at least `time`.
 pub async fn first_at_time(
-    gateway: &Arc<Gateway>,
+    path: &Arc<ReadPath>,
     handle: &Arc<Handle>,
     news: News,
     time: i64,
 ) -> Result<Option<Found>, ReadError> {
-    let index = index_of(gateway, handle, news)?;
+    let index = index_of(path, handle, news)?;
     let log_start = index.log_start();
     let (mut reader, mut before, mut at) = (PartitionReader::default(), VecDeque::new(), log_start);
-    while let Some(segment) = lookup(gateway, |pages| index.segment_at_time(time, at, pages)).await? {
+    while let Some(segment) = lookup(path, |pages| index.segment_at_time(time, at, pages)).await? {
         at = at.max(segment.base_offset);
         let end = segment.end_offset.min(news.high_watermark);
-        while let Some(entries) = reader.next(gateway, handle, at..end, usize::MAX).await? {
+        while let Some(entries) = reader.next(path, handle, at..end, usize::MAX).await? {
             for entry in &entries {
-                if let Some(found) = in_batches(gateway, &entry.batches, time, log_start, &mut before).await? {
+                if let Some(found) = in_batches(path, &entry.batches, time, log_start, &mut before).await? {
                     return Ok(Some(found));
                 }
                 at = entry.end_offset;
@@ -43,38 +43,38 @@ pub async fn first_at_time(
         }
         at = at.max(segment.end_offset);
     }
-    in_any(gateway, before, time, log_start).await
+    in_any(path, before, time, log_start).await
 }
 
 /// The first record from the log start on that has the largest timestamp.
 pub async fn at_max_timestamp(
-    gateway: &Arc<Gateway>,
+    path: &Arc<ReadPath>,
     handle: &Arc<Handle>,
     news: News,
 ) -> Result<Option<Found>, ReadError> {
-    let index = index_of(gateway, handle, news)?;
-    let max = lookup(gateway, |pages| index.max_timestamp(pages)).await?;
+    let index = index_of(path, handle, news)?;
+    let max = lookup(path, |pages| index.max_timestamp(pages)).await?;
     let mut largest = max.known;
     for offsets in max.to_read {
         let offsets = offsets.start..offsets.end.min(news.high_watermark);
-        largest = largest.max(largest_in(gateway, handle, offsets).await?);
+        largest = largest.max(largest_in(path, handle, offsets).await?);
     }
     match largest {
-        Some(time) => first_at_time(gateway, handle, news, time).await,
+        Some(time) => first_at_time(path, handle, news, time).await,
         None => Ok(None),
     }
 }
 
 /// The largest timestamp of the records in `offsets`, which can begin inside a batch.
 async fn largest_in(
-    gateway: &Arc<Gateway>,
+    path: &Arc<ReadPath>,
     handle: &Arc<Handle>,
     offsets: Range<Offset>,
 ) -> Result<Option<i64>, ReadError> {
     let (mut reader, mut largest) = (PartitionReader::default(), None);
     let Range { start: from, end } = offsets;
     let mut at = from;
-    while let Some(entries) = reader.next(gateway, handle, at..end, usize::MAX).await? {
+    while let Some(entries) = reader.next(path, handle, at..end, usize::MAX).await? {
         at = entries.last().map_or(end, |last| last.end_offset);
         for entry in entries.iter().filter(|entry| entry.base_offset < end) {
             if entry.base_offset >= from {
@@ -84,7 +84,7 @@ async fn largest_in(
             for batch in batches(&entry.batches) {
                 let batch = batch?;
                 if batch.header().end_offset() > from {
-                    largest = largest.max(decoded(gateway, batch, move |batch| largest_from(batch, from)).await?);
+                    largest = largest.max(decoded(path, batch, move |batch| largest_from(batch, from)).await?);
                 }
             }
         }
@@ -107,7 +107,7 @@ fn largest_from(batch: &Batch, from: Offset) -> Option<i64> {
 /// `before`: the last batches that seemed too early and may not be; they are opened only when one that is late enough, or the
 /// end, says that they are near.
 async fn in_batches(
-    gateway: &Gateway,
+    path: &ReadPath,
     stored: &Bytes,
     time: i64,
     log_start: Offset,
@@ -130,7 +130,7 @@ async fn in_batches(
             continue;
         }
         before.push_back(batch);
-        let found = in_any(gateway, std::mem::take(before), time, log_start).await?;
+        let found = in_any(path, std::mem::take(before), time, log_start).await?;
         if found.is_some() {
             return Ok(found);
         }
@@ -139,13 +139,13 @@ async fn in_batches(
 }
 
 async fn in_any(
-    gateway: &Gateway,
+    path: &ReadPath,
     batches: VecDeque<Batch>,
     time: i64,
     log_start: Offset,
 ) -> Result<Option<Found>, ReadError> {
     for batch in batches {
-        let found = decoded(gateway, batch, move |batch| in_batch(batch, time, log_start)).await?;
+        let found = decoded(path, batch, move |batch| in_batch(batch, time, log_start)).await?;
         if found.is_some() {
             return Ok(found);
         }
@@ -172,12 +172,12 @@ fn in_batch(batch: &Batch, time: i64, log_start: Offset) -> Option<Found> {
 
 /// Runs `read` on a thread for decompression if the batch is compressed.
 async fn decoded<T: Send + 'static>(
-    gateway: &Gateway,
+    path: &ReadPath,
     batch: Batch,
     read: impl FnOnce(&Batch) -> T + Send + 'static,
 ) -> Result<T, ReadError> {
     match batch.header().compression() {
-        Ok(compression) if !compression.is_none() => gateway.unpacking.run(move || read(&batch)).await,
+        Ok(compression) if !compression.is_none() => path.admission.unpacking.run(move || read(&batch)).await,
         _ => Ok(read(&batch)),
     }
 }

@@ -1,5 +1,7 @@
 //! A gateway as a whole: what is started, in which order, and how it is stopped.
 
+mod conditions;
+mod memory;
 mod parts;
 mod stop;
 
@@ -20,16 +22,15 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::parts::Parts;
-use crate::bucket::Bucket;
+use crate::cluster::keeper::{self, RegisterError};
 use crate::config::{Config, KAFKA, Rights};
-use crate::door::{self, ClientCertificates, Door, EndpointError};
+use crate::coordinators::groups::{GroupMetrics, Groups};
+use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
-use crate::groups::{GroupMetrics, Groups};
-use crate::internal::Internal;
-use crate::kafka::{self, KafkaDoor};
-use crate::keeper::{self, RegisterError};
-use crate::memory;
-use crate::transactions::Transactions;
+use crate::listeners::internal::Internal;
+use crate::listeners::kafka::{self, KafkaDoor};
+use crate::listeners::native::{self, ClientCertificates, Door, EndpointError};
+use crate::storage::bucket::Bucket;
 
 /// What a gateway is given.
 pub struct Deps<'a> {
@@ -117,7 +118,7 @@ impl Server {
         let replay_threads = Bulk::for_replays(config.read.replays_yield.then_some(config.read.replay_threads));
         let certificates = ClientCertificates::new(&config.quic, network.config().tls.clone());
         let certificates = Arc::new(certificates.map_err(EndpointError::Clients)?);
-        let endpoint = door::open(&config.quic, &certificates, replay_threads.clone())?;
+        let endpoint = native::open(&config.quic, &certificates, replay_threads.clone())?;
         if !config.kafka.is_on() && !config.listeners.is_empty() {
             return Err(StartError::Config("listeners need kafka.listen, whose limits they share".to_owned()));
         }
@@ -144,11 +145,11 @@ impl Server {
         memory::register(&parts.gateway, registry);
         let request = keeper::request(
             &parts.gateway.config.node_name,
-            parts.gateway.boot,
+            parts.gateway.cluster.boot,
             advertised(&parts.gateway.config, &addresses),
             &parts.gateway.config.zone,
         );
-        let identity = keeper::register(&*parts.gateway.store, request, REGISTER_WAIT).await?;
+        let identity = keeper::register(&*parts.gateway.cluster.store, request, REGISTER_WAIT).await?;
         let (doors, keeping) = (cancel.child_token(), parts.keeping.clone());
         let server = Self {
             gateway: parts.gateway.clone(),
@@ -176,7 +177,7 @@ impl Server {
         server.tasks.spawn(transactions.clone().run(questions));
         server.tasks.spawn(groups.clone().run());
         server.tasks.spawn(groups.clone().follow_lag());
-        if let Some(bucket) = server.gateway.bucket.clone() {
+        if let Some(bucket) = server.gateway.storage.bucket.clone() {
             server.tasks.spawn(groups.clone().copy_offsets(bucket));
         }
         let door = Door::new(
@@ -186,7 +187,7 @@ impl Server {
             server.tasks.clone(),
             server.doors.clone(),
         );
-        server.tasks.spawn(door::accept(Arc::new(door)));
+        server.tasks.spawn(native::accept(Arc::new(door)));
         let mut kafka = kafka.into_iter();
         if let Some(first) = kafka.next() {
             let coordinators = (groups, transactions);
@@ -208,7 +209,7 @@ impl Server {
         let (gateway, endpoint) = (self.gateway.clone(), self.endpoint.clone());
         let files = gateway.config.quic.files();
         let renew =
-            move || door::renew(&endpoint, &gateway.config.quic, &certificates).map_err(|error| error.to_string());
+            move || native::renew(&endpoint, &gateway.config.quic, &certificates).map_err(|error| error.to_string());
         self.tasks.spawn(follow_files(files, self.doors.clone(), renew));
     }
 
@@ -218,13 +219,13 @@ impl Server {
 
     /// For `/readyz`: what is missing, if anything.
     pub fn ready(&self) -> Result<(), String> {
-        self.gateway.ready()
+        self.gateway.cluster.ready()
     }
 
     /// [`Server::ready`] for whoever outlives the server's owner, such as an HTTP door.
     pub fn readiness(&self) -> impl Fn() -> Result<(), String> + Send + Sync + 'static {
         let gateway = self.gateway.clone();
-        move || gateway.ready()
+        move || gateway.cluster.ready()
     }
 
     /// For this process's console: issues the proof with which it connects on behalf of a user at an address.
@@ -234,18 +235,18 @@ impl Server {
         let gateway = self.gateway.clone();
         move |address| {
             let gateway = gateway.clone();
-            Box::pin(async move { gateway.prove_address(address).await.map_err(|error| error.message) })
+            Box::pin(async move { gateway.security.prove_address(address).await.map_err(|error| error.message) })
         }
     }
 
     /// What needs a person, as far as this gateway knows.
     pub fn conditions(&self) -> &Board {
-        &self.gateway.board
+        &self.gateway.telemetry.board
     }
 
     /// Resolves if the gateway can't go on, with the reason: the process should end, so that others take over.
     pub async fn failed(&self) -> String {
-        let mut fault = self.gateway.fault.subscribe();
+        let mut fault = self.gateway.cluster.fault.subscribe();
         match fault.wait_for(Option::is_some).await.map(|fault| fault.clone()) {
             Ok(Some(reason)) => reason,
             // The sender lives as long as the gateway does.
@@ -255,7 +256,7 @@ impl Server {
 
     /// Partitions that this gateway has now.
     pub fn partitions(&self) -> usize {
-        self.gateway.handles.count()
+        self.gateway.storage.handles.count()
     }
 }
 

@@ -4,45 +4,45 @@ use esker_bookie_client::{BookieClient, ClientConfig};
 use esker_gateway_core::partition;
 use esker_metadata_client::{Board, MetadataStore, View};
 use esker_net::{Network, Pool};
+use esker_threads::Bulk;
 use esker_types::{GatewayId, SessionId};
 use prometheus_client::registry::Registry;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::asks::{Asked, Asks};
-use crate::audit::Audit;
-use crate::audit_log;
-use crate::bucket::Bucket;
+use crate::admission::Admission;
 use crate::clock::{Ages, Clock};
-use crate::compaction;
-use crate::compaction::passes::Passes;
-use crate::conditions;
+use crate::cluster::Cluster;
+use crate::cluster::keeper::{Keeper, Registration};
+use crate::cluster::load::Meter;
+use crate::cluster::reborn;
+use crate::cluster::round::Round;
 use crate::config::Config;
 use crate::gateway::Gateway;
-use crate::keeper::{Keeper, Registration};
-use crate::load::Meter;
-use crate::login::Passwords;
-use crate::metrics::Metrics;
-use crate::offload;
-use crate::pace::Pace;
-use crate::partition::Handles;
-use crate::producer_ids::ProducerIds;
-use crate::quotas::Quotas;
-use crate::rate::Rate;
-use crate::reborn;
-use crate::rights;
-use crate::round::Round;
-use crate::shard::proposer::{self, Proposer};
-use crate::shard::transfers::Transfers;
-use crate::shard::{self, Services, Shards};
-use crate::sizes;
-use crate::strangers::Strangers;
-use crate::tail::TailCache;
-use crate::throttle::Throttle;
-use crate::unpacking::Unpacking;
-use crate::usage::{Everywhere, Usage};
-use esker_threads::Bulk;
+use crate::read::ReadPath;
+use crate::security::Security;
+use crate::security::audit_log;
+use crate::security::rights;
+use crate::server::conditions;
+use crate::storage::Storage;
+use crate::storage::bucket::Bucket;
+use crate::storage::pace::Pace;
+use crate::storage::partition::Handles;
+use crate::storage::sizes;
+use crate::storage::tail::TailCache;
+use crate::telemetry::Telemetry;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::usage::{Everywhere, Usage};
+use crate::tiering::compaction;
+use crate::tiering::compaction::passes::Passes;
+use crate::tiering::offload;
+use crate::write::WritePath;
+use crate::write::asks::{Asked, Asks};
+use crate::write::producer_ids::ProducerIds;
+use crate::write::shard::proposer::{self, Proposer};
+use crate::write::shard::transfers::Transfers;
+use crate::write::shard::{self, Services, Shards};
 
 /// Everything that runs, wired up but not started.
 pub struct Parts {
@@ -88,7 +88,6 @@ impl Parts {
         let tail = Arc::new(TailCache::new(config.tail_cache.as_usize(), count));
         let (proposer, proposals) = Proposer::new();
         let (asks, questions) = Asks::new();
-        let room = config.append.total_inflight.as_usize().min(Semaphore::MAX_PERMITS);
         let (registration, registered) = watch::channel(Registration { gateway: GatewayId(0), session: None });
         let board = Board::new(&config.node_name);
         let (asking, name) = (Pool::new(network.clone()), config.node_name.clone());
@@ -120,47 +119,54 @@ impl Parts {
             tasks: tasks.clone(),
             cancel: cancel.clone(),
         });
-        let passwords = Passwords::new(view.clone(), &config.tokens);
         let billed = bucket.as_ref().map(|bucket| bucket.store.metrics().billed().clone()).unwrap_or_default();
         let usage = Usage::register(view.clone(), &config.zone, billed, registry);
         sizes::register(view.clone(), handles.clone(), registry);
         let everywhere = Everywhere::new(peers.clone(), view.clone(), usage.clone(), config.node_name.clone());
-        let gateway = Arc::new(Gateway {
-            boot: network.identity().boot,
-            clock,
-            ages,
-            view,
-            store,
-            shards,
-            handles,
+        let config = Arc::new(config);
+        let admission = Arc::new(Admission::new(&config.append));
+        let security = Arc::new(Security::new(config.clone(), view.clone(), store.clone(), metrics.clone()));
+        let storage = Arc::new(Storage {
+            handles: handles.clone(),
             tail,
             bookies,
             bucket,
             replay_threads,
             offload_threads: Bulk::for_offload(),
-            peers,
-            passwords,
-            quotas: Quotas::default(),
-            strangers: Strangers::default(),
-            audit: Audit::new(metrics.audit_forgotten.clone()),
-            rights: watch::Sender::new(0),
-            metrics,
-            registration: registered,
-            room: Arc::new(Semaphore::new(room)),
-            unpacking: Unpacking::new(config.append.recompressions),
             pace: Pace::new(),
-            board,
-            round,
-            throttle: Throttle::default(),
-            rate: Rate::new(config.append.rate_max.0),
-            meter: Meter::default(),
-            usage,
-            everywhere,
-            producer_ids: ProducerIds::default(),
-            asks,
-            fault: watch::Sender::new(None),
-            config,
         });
+        let cluster = Arc::new(Cluster {
+            boot: network.identity().boot,
+            view,
+            store,
+            registration: registered,
+            ages,
+            handles,
+            peers,
+            round,
+            meter: Meter::default(),
+            fault: watch::Sender::new(None),
+        });
+        let read = Arc::new(ReadPath {
+            config: config.clone(),
+            metrics: metrics.clone(),
+            storage: storage.clone(),
+            cluster: cluster.clone(),
+            shards: shards.clone(),
+            admission: admission.clone(),
+        });
+        let write = WritePath {
+            shards,
+            asks,
+            producer_ids: ProducerIds::default(),
+            admission: admission.clone(),
+            config: config.clone(),
+            clock,
+            metrics: metrics.clone(),
+        };
+        let telemetry = Telemetry { metrics, usage, everywhere, board };
+        let gateway =
+            Arc::new(Gateway { config, clock, telemetry, storage, admission, write, cluster, security, read });
         Self {
             gateway,
             services,
@@ -179,36 +185,44 @@ impl Parts {
     pub fn run(self, (id, session): (GatewayId, SessionId)) -> mpsc::Receiver<Asked> {
         let Self { gateway, services, inboxes, proposals, questions, registration, tasks, keeping, cancel, network } =
             self;
-        shard::start(&services, inboxes, &gateway.fault);
-        let proposing =
-            proposer::run(proposals, gateway.store.clone(), gateway.shards.clone(), tasks.clone(), cancel.clone());
+        shard::start(&services, inboxes, &gateway.cluster.fault);
+        let proposing = proposer::run(
+            proposals,
+            gateway.cluster.store.clone(),
+            gateway.write.shards.clone(),
+            tasks.clone(),
+            cancel.clone(),
+        );
         tasks.spawn(proposing);
         let keeper = Keeper {
-            store: gateway.store.clone(),
-            view: gateway.view.clone(),
-            shards: gateway.shards.clone(),
-            bookies: gateway.bookies.clone(),
-            boot: gateway.boot,
-            metrics: gateway.metrics.clone(),
+            store: gateway.cluster.store.clone(),
+            view: gateway.cluster.view.clone(),
+            shards: gateway.write.shards.clone(),
+            bookies: gateway.storage.bookies.clone(),
+            boot: gateway.cluster.boot,
+            metrics: gateway.telemetry.metrics.clone(),
             registration,
-            fault: gateway.fault.clone(),
+            fault: gateway.cluster.fault.clone(),
             cancel: keeping,
         };
         tasks.spawn(keeper.run(id, session));
-        tasks.spawn(gateway.passwords.clone().follow_keys(cancel.clone()));
-        tasks.spawn(rights::watch(gateway.clone(), cancel.clone()));
-        tasks.spawn(reborn::watch(gateway.view.clone(), gateway.fault.clone(), cancel.clone()));
+        tasks.spawn(gateway.security.passwords.clone().follow_keys(cancel.clone()));
+        tasks.spawn(rights::watch(gateway.security.clone(), cancel.clone()));
+        tasks.spawn(reborn::watch(gateway.cluster.view.clone(), gateway.cluster.fault.clone(), cancel.clone()));
         tasks.spawn(conditions::watch(gateway.clone(), cancel.clone()));
-        tasks.spawn(gateway.usage.clone().follow(cancel.clone()));
-        tasks.spawn(audit_log::run(gateway.clone(), cancel.clone()));
-        tasks.spawn(gateway.board.clone().watch_quorum(gateway.store.clone(), cancel.clone()));
+        tasks.spawn(gateway.telemetry.usage.clone().follow(cancel.clone()));
+        let (auditing, stop) = (gateway.clone(), cancel.clone());
+        tasks.spawn(
+            async move { audit_log::run(&auditing.security.audit, &auditing.cluster, &auditing.write, stop).await },
+        );
+        tasks.spawn(gateway.telemetry.board.clone().watch_quorum(gateway.cluster.store.clone(), cancel.clone()));
         // Topics that stay on bookies are few where there is a bucket.
         let memory = gateway.config.objects.clean_memory.as_usize();
-        let on_bookies = if gateway.bucket.is_some() { memory / 8 } else { memory };
+        let on_bookies = if gateway.storage.bucket.is_some() { memory / 8 } else { memory };
         let passes = Passes::new(on_bookies);
         let compactor = Arc::new(compaction::Compactor::new(gateway.clone(), &network, cancel.clone()));
         tasks.spawn(compaction::run(compactor.clone(), passes, cancel.clone()));
-        if let Some(bucket) = gateway.bucket.clone() {
+        if let Some(bucket) = gateway.storage.bucket.clone() {
             let passes = Passes::new(memory - on_bookies);
             tasks.spawn(offload::run(gateway, bucket, compactor, passes, tasks.clone(), cancel));
         }

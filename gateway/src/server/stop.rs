@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::Server;
 use crate::admin::moves::move_here;
 use crate::gateway::Gateway;
-use crate::shard::Control;
+use crate::write::shard::Control;
 
 /// Moves under way at once.
 const PARALLEL: usize = 64;
@@ -34,7 +34,7 @@ impl Server {
         let left = tokio::time::timeout_at(deadline, self.hand_over_all()).await;
         if left.is_err() {
             tracing::warn!(
-                partitions = self.gateway.handles.count(),
+                partitions = self.gateway.storage.handles.count(),
                 "stopping with partitions that could not be handed over in time"
             );
         }
@@ -42,26 +42,26 @@ impl Server {
         self.answer_all().await;
         self.doors.cancel();
         self.endpoint.close((ErrorCode::ShuttingDown as u32).into(), b"the gateway is stopping");
-        let session = self.gateway.session();
+        let session = self.gateway.cluster.session();
         self.keeping.cancel();
         if let Some(session) = session {
             // The name is free at once, and nobody waits for a time-out.
             self.tell_metadata(Command::ExpireSession(ExpireSession { session })).await;
         }
         self.cancel.cancel();
-        self.gateway.bookies.stopped().await;
+        self.gateway.storage.bookies.stopped().await;
         self.tasks.close();
         self.tasks.wait().await;
         // Peers hear of the close; one that is silent is not waited for.
         let _ = tokio::time::timeout(Duration::from_millis(500), self.endpoint.wait_idle()).await;
-        self.gateway.replay_threads.stop();
-        self.gateway.offload_threads.stop();
+        self.gateway.storage.replay_threads.stop();
+        self.gateway.storage.offload_threads.stop();
     }
 
     async fn hand_over_all(&self) {
         let mut round = 0u64;
         loop {
-            let ids: Vec<PartitionId> = self.gateway.handles.all().iter().map(|handle| handle.id).collect();
+            let ids: Vec<PartitionId> = self.gateway.storage.handles.all().iter().map(|handle| handle.id).collect();
             let targets = self.targets();
             if ids.is_empty() || targets.is_empty() {
                 return;
@@ -77,9 +77,9 @@ impl Server {
 
     /// What nobody takes is left in order: its segments closed, so that the next owner has nothing to recover.
     async fn close_segments(&self) {
-        let drains = self.gateway.handles.all().into_iter().map(|handle| async move {
+        let drains = self.gateway.storage.handles.all().into_iter().map(|handle| async move {
             let (done, drained) = oneshot::channel();
-            self.gateway.shards.tell(handle.id, Control::Drain { partition: handle.id, done }).await;
+            self.gateway.write.shards.tell(handle.id, Control::Drain { partition: handle.id, done }).await;
             let _ = drained.await;
         });
         let all = stream::iter(drains).buffer_unordered(PARALLEL).collect::<Vec<()>>();
@@ -90,7 +90,7 @@ impl Server {
 
     /// Sessions of the other gateways that live and take partitions.
     fn targets(&self) -> Vec<SessionId> {
-        self.gateway.view.read(|state| {
+        self.gateway.cluster.view.read(|state| {
             let others = state.gateways().filter(|gateway| gateway.id != self.identity.0 && !gateway.draining);
             others.filter_map(|gateway| gateway.session).filter(|session| state.session(*session).is_some()).collect()
         })
@@ -99,12 +99,12 @@ impl Server {
     /// Waits until no append is under way, which the closing doors could leave unanswered.
     async fn answer_all(&self) {
         let all = u32::try_from(self.gateway.config.append.total_inflight.0).unwrap_or(u32::MAX);
-        let _ = tokio::time::timeout(LAST_ANSWERS, self.gateway.room.acquire_many(all)).await;
+        let _ = tokio::time::timeout(LAST_ANSWERS, self.gateway.admission.room.acquire_many(all)).await;
     }
 
     async fn tell_metadata(&self, command: Command) {
         let name = command.name();
-        match tokio::time::timeout(METADATA_WAIT, self.gateway.store.propose(vec![command])).await {
+        match tokio::time::timeout(METADATA_WAIT, self.gateway.cluster.store.propose(vec![command])).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => tracing::warn!(%error, command = name, "metadata was not told of the stop"),
             Err(_) => tracing::warn!(command = name, "metadata was not told of the stop in time"),

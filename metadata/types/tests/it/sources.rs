@@ -64,13 +64,13 @@ const ROW_READERS: [(&str, &str); 12] = [
         "gateway/core/src/partition",
         "recovery and deletion act on bookies; reads return the manifest's root for the rest",
     ),
-    ("gateway/src/compaction/", "it rewrites segments on bookies"),
-    ("gateway/src/groups/topic.rs", "without the first segment it reports that the time is unknown"),
-    ("gateway/src/offload/", "it uploads, folds and verifies rows"),
+    ("gateway/src/tiering/compaction/", "it rewrites segments on bookies"),
+    ("gateway/src/coordinators/groups/topic.rs", "without the first segment it reports that the time is unknown"),
+    ("gateway/src/tiering/offload/", "it uploads, folds and verifies rows"),
     ("gateway/src/read/aborted.rs", "it reads producer snapshots from bookies"),
     ("gateway/src/read/bucket.rs", "read-ahead stops where bookies have the records"),
     ("gateway/src/read/check.rs", "it verifies the objects of rows in addition to the manifest"),
-    ("gateway/src/usage/zones.rs", "it needs the bookies of the newest segment"),
+    ("gateway/src/telemetry/usage/zones.rs", "it needs the bookies of the newest segment"),
 ];
 
 /// The rows are only the newest closed segments. A lookup in them passes every test whose history is not folded yet.

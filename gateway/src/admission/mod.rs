@@ -1,0 +1,35 @@
+//! Gateway-wide limits on produce traffic. Quotas of single clients are in `security`.
+
+pub mod rate;
+pub mod throttle;
+pub mod unpacking;
+
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+use self::rate::Rate;
+use self::throttle::Throttle;
+use self::unpacking::Unpacking;
+use crate::config::AppendConfig;
+
+pub struct Admission {
+    /// Bytes of batches in flight (`append.total-inflight`).
+    pub room: Arc<Semaphore>,
+    /// `append.rate-max`.
+    pub rate: Rate,
+    /// Slows producers while offload lags and the bookies' disks fill up.
+    pub throttle: Throttle,
+    pub unpacking: Unpacking,
+}
+
+impl Admission {
+    pub fn new(config: &AppendConfig) -> Self {
+        Self {
+            room: Arc::new(Semaphore::new(config.total_inflight.as_usize().min(Semaphore::MAX_PERMITS))),
+            rate: Rate::new(config.rate_max.0),
+            throttle: Throttle::default(),
+            unpacking: Unpacking::new(config.recompressions),
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Committed offsets are copied to the bucket: when records of a coordinator's log are lost for good, with all storage nodes
+//! say, its groups go on from there.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use esker_cache::{Class, Error, Kind, Store};
+use esker_cache_core::groups::{COPY_MAX, CopyName};
+use esker_gateway_core::groups::{Coordinator, Fetch, Fetched, Request, Response};
+use esker_types::{Epoch, ErrorCode, PartitionId, checksum};
+use esker_wire::batch::{BatchBuilder, Compression, DecodeLimits, split};
+use esker_wire::native::CommittedOffset;
+use prost::Message;
+
+use super::Groups;
+use super::copied::CopiedGroup;
+use super::topic::TOPIC;
+use crate::gateway::Gateway;
+use crate::storage::bucket::Bucket;
+
+const CLASS: Class = Class::Background;
+/// Offsets of so many bytes go into one batch of a copy.
+const BATCH_BYTES: usize = 1 << 20;
+
+impl Groups {
+    /// Copies what has changed, every `groups.copy-interval`, until cancelled.
+    pub(crate) async fn copy_offsets(self, bucket: Bucket) {
+        // An object that is not written to its end is none.
+        self.shared.cancel.run_until_cancelled(self.keep_copying(&bucket)).await;
+    }
+
+    async fn keep_copying(&self, bucket: &Bucket) {
+        let interval = self.shared.gateway.config.groups.copy_interval.0;
+        // What this gateway copied last of each partition. Under another epoch somebody else may have copied since.
+        let mut copied = HashMap::new();
+        while !interval.is_zero() {
+            tokio::time::sleep(interval).await;
+            let mut told = false;
+            for partition in TOPIC.partitions(&self.shared.gateway) {
+                match self.copy_one(bucket, partition, copied.get(&partition).copied()).await {
+                    Ok(copy) => _ = copied.insert(partition, copy),
+                    // It is another gateway's, or moves: the next owner copies all.
+                    Err(None) => _ = copied.remove(&partition),
+                    Err(Some(reason)) => {
+                        self.shared.metrics.copy_failures.inc();
+                        // What is wrong with one is mostly wrong with all.
+                        if !std::mem::replace(&mut told, true) {
+                            tracing::warn!(%partition, reason, "offsets of consumer groups could not be copied to the bucket");
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Gives the epoch and the checksum of what there is. None: there is no coordinator here that could tell.
+    async fn copy_one(
+        &self,
+        bucket: &Bucket,
+        partition: PartitionId,
+        last: Option<(Epoch, u32)>,
+    ) -> Result<(Epoch, u32), Option<String>> {
+        let gateway = &self.shared.gateway;
+        let news = gateway.storage.handles.get(partition).map(|handle| handle.news()).filter(|news| news.is_ready());
+        let news = news.ok_or(None)?;
+        let copy = self.gather(partition).await.map_err(|_| None)?;
+        let found = (news.epoch, checksum::crc32c(&copy));
+        // Nobody ever asked this coordinator for anything, or nothing has changed.
+        if news.high_watermark == news.log_start || last == Some(found) {
+            return Ok(found);
+        }
+        let name = CopyName {
+            partition,
+            incarnation: gateway.cluster.incarnation(),
+            epoch: news.epoch,
+            end: news.high_watermark,
+        };
+        bucket.ours(gateway.cluster.incarnation(), gateway.cluster.boot).await?;
+        let failed = |error: Error| error.to_string();
+        bucket.store.put(&name.to_string(), copy, CLASS).await.map_err(failed)?;
+        self.shared.metrics.copies.inc();
+        // Those of former lives stay, as their objects do.
+        for old in copies(bucket, partition).await.map_err(failed)? {
+            if old < name && old.incarnation == name.incarnation {
+                bucket.store.delete(&old.to_string(), CLASS).await.map_err(failed)?;
+            }
+        }
+        Ok(found)
+    }
+
+    /// All offsets of one coordinator, as record batches: a record for each group.
+    async fn gather(&self, partition: PartitionId) -> Result<Bytes, ErrorCode> {
+        let ask = async |request| self.send(partition, request).await.map_err(|(_, code)| code);
+        let Response::List(groups) = ask(Request::List(Default::default())).await? else {
+            return Err(ErrorCode::Internal);
+        };
+        let (mut copy, mut batch) = (Vec::new(), BatchBuilder::new(Compression::Zstd, 4096));
+        for group in groups.into_iter().map(|listed| listed.group) {
+            let fetch = Request::Fetch(Fetch { group: group.clone(), member: None, partitions: None, stable: false });
+            let Response::Fetch(Ok(offsets)) = ask(fetch).await? else { return Err(ErrorCode::Internal) };
+            if !offsets.is_empty() {
+                batch.push(0, None, Some(&CopiedGroup::new(group, offsets).encode_to_vec()), &[]);
+            }
+            if batch.len() >= BATCH_BYTES {
+                let full = std::mem::replace(&mut batch, BatchBuilder::new(Compression::Zstd, 4096));
+                copy.extend_from_slice(full.build(None).bytes());
+            }
+        }
+        if !batch.is_empty() {
+            copy.extend_from_slice(batch.build(None).bytes());
+        }
+        Ok(copy.into())
+    }
+}
+
+/// Records of the coordinator's log were lost: it takes over the newest copy of its offsets, if there is one.
+///
+/// # Errors
+/// The bucket does not answer: who has committed what is not known until it does.
+pub async fn take_over(gateway: &Gateway, partition: PartitionId, coordinator: &mut Coordinator) -> Result<(), Error> {
+    let mut copied = Vec::new();
+    if let Some(bucket) = &gateway.storage.bucket {
+        for name in copies(bucket, partition).await? {
+            match read(&bucket.store, &name).await {
+                Ok(offsets) => {
+                    copied = offsets;
+                    tracing::info!(%partition, %name, groups = copied.len(), "consumer groups go on from a copy of their offsets");
+                    break;
+                }
+                // An older one is better than none.
+                Err(error) if error.kind.is_loss() => {
+                    tracing::error!(%partition, %error, "a copy of the offsets of consumer groups is of no use");
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    coordinator.take_over(gateway.clock.wall_ms(), copied);
+    Ok(())
+}
+
+/// All of one partition, newest first.
+async fn copies(bucket: &Bucket, partition: PartitionId) -> Result<Vec<CopyName>, Error> {
+    let listed = bucket.store.list_all(&CopyName::folder(partition), CLASS).await?;
+    let mut names: Vec<CopyName> = listed.iter().filter_map(|listed| listed.key.parse().ok()).collect();
+    names.sort_unstable_by(|a, b| b.cmp(a));
+    Ok(names)
+}
+
+async fn read(store: &Store, name: &CopyName) -> Result<Vec<(String, Vec<Fetched>)>, Error> {
+    let damaged = |why: String| Error::new(Kind::Damaged, "read", name.to_string(), why);
+    // A coordinator without offsets writes an empty object, of which no range can be read.
+    if store.size(&name.to_string(), CLASS).await? == 0 {
+        return Ok(Vec::new());
+    }
+    let bytes = store.read_whole(&name.to_string(), COPY_MAX, CLASS).await?;
+    let mut groups = Vec::new();
+    for batch in split(bytes, true) {
+        let records = batch.and_then(|batch| batch.records(DecodeLimits::default()));
+        for record in records.map_err(|e| damaged(e.to_string()))? {
+            let value = record.map_err(|e| damaged(e.to_string()))?.value.unwrap_or_default();
+            let group = CopiedGroup::decode(value).map_err(|e| damaged(e.to_string()))?;
+            groups.push(group.offsets());
+        }
+    }
+    Ok(groups)
+}
+
+/// As it goes over the wire.
+pub(crate) fn committed(found: Fetched) -> CommittedOffset {
+    let Fetched { topic, partition, offset, leader_epoch, metadata, .. } = found;
+    CommittedOffset { topic, partition, offset, leader_epoch, metadata }
+}
+
+#[cfg(test)]
+mod tests {
+    use esker_cache::StoreConfig;
+    use esker_cache::store::StoreMetrics;
+
+    use super::*;
+
+    /// If it counted as damaged, an older backup would bring deleted groups back.
+    #[tokio::test]
+    async fn an_empty_backup_holds_no_offsets_and_is_not_damaged() {
+        let store = Store::open("memory:", StoreConfig::default(), StoreMetrics::default()).expect("opens");
+        let name = CopyName { partition: PartitionId(7), incarnation: 0, epoch: Epoch(1), end: 9 };
+        store.put(&name.to_string(), Bytes::new(), CLASS).await.expect("written");
+        assert!(read(&store, &name).await.expect("readable").is_empty());
+    }
+}

@@ -1,0 +1,44 @@
+use std::sync::Arc;
+
+use esker_gateway_core::groups::{Coordinator, GroupMachine};
+use esker_types::error::ErrorInfo;
+use esker_types::{ErrorCode, PartitionId};
+
+use super::copy::take_over;
+use super::topic::{self, TOPIC, ViewTopics};
+use crate::coordinators::host::Guest;
+use crate::gateway::Gateway;
+
+/// Coordinators of groups as guests of this gateway.
+pub struct GroupGuest {
+    pub gateway: Arc<Gateway>,
+}
+
+impl Guest for GroupGuest {
+    type Machine = GroupMachine<ViewTopics>;
+
+    const WHAT: &'static str = "consumer groups";
+
+    fn partitions(&self) -> Vec<PartitionId> {
+        TOPIC.partitions(&self.gateway)
+    }
+
+    fn machine(&self) -> Self::Machine {
+        let config = self.gateway.config.groups.core();
+        GroupMachine::new(Coordinator::new(config), ViewTopics(self.gateway.cluster.view.clone()))
+    }
+
+    /// What the log has lost comes from a copy; and topics are to be known as new as they can be had.
+    async fn prepare(&self, partition: PartitionId, machine: &mut Self::Machine) -> Result<(), ErrorInfo> {
+        if machine.coordinator.lacks_records() {
+            let taken = take_over(&self.gateway, partition, &mut machine.coordinator).await;
+            taken.map_err(|e| ErrorInfo::new(ErrorCode::CoordinatorLoading, e.to_string()))?;
+        }
+        topic::catch_up(&self.gateway).await;
+        Ok(())
+    }
+
+    fn size(machine: &Self::Machine) -> (usize, usize) {
+        (machine.coordinator.groups(), machine.coordinator.bytes())
+    }
+}

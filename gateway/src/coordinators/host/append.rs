@@ -1,0 +1,26 @@
+use std::sync::Arc;
+
+use esker_gateway_core::partition::Refusal;
+use esker_types::{ErrorCode, Offset};
+use esker_wire::batch::Batch;
+
+use crate::gateway::Gateway;
+use crate::storage::partition::Handle;
+use crate::write::append::{Terms, hand_on};
+
+/// Where a batch begins that is committed, or why it may not be.
+pub type Outcome = Result<Offset, Refusal>;
+
+/// One batch through the path that all batches take.
+pub async fn append(gateway: Arc<Gateway>, handle: Arc<Handle>, batch: Batch) -> Outcome {
+    let stopping = || Refusal { code: ErrorCode::ShuttingDown, reason: "the gateway is stopping".to_owned() };
+    if batch.bytes().len() > handle.rules().bytes_max as usize {
+        let reason = format!("a change of state takes {} bytes, too many for one batch", batch.bytes().len());
+        return Err(Refusal { code: ErrorCode::BatchTooLarge, reason });
+    }
+    let outcome = hand_on(&gateway.write, &handle, batch, Terms::default()).await.ok_or_else(stopping)?;
+    match outcome.await {
+        Ok(done) => done.map(|completed| completed.base_offset),
+        Err(_) => Err(stopping()),
+    }
+}

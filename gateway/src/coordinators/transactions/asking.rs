@@ -1,0 +1,217 @@
+//! Questions about transactions go to whoever owns the other side now, here or at another gateway, and again until it answers.
+
+use std::time::Duration;
+
+use esker_gateway_core::ask::{Answer, End, Enrol, Question};
+use esker_gateway_core::groups;
+use esker_gateway_core::transactions::{Request, Response};
+use esker_net::RpcError;
+use esker_types::error::ErrorInfo;
+use esker_types::transactions::{EndRequest, EnrolRequest, TransactionAnswer, TransactionQuestion, TransactionRequest};
+use esker_types::{ErrorCode, PartitionId, ProducerId, Role, opcode};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use super::{TOPIC, Transactions, hanging};
+use crate::write::asks::Asked;
+use crate::write::shard::Control;
+use crate::write::shard::transfers::internal_address;
+
+/// Pauses between tries.
+const RETRY: Duration = Duration::from_millis(20);
+const RETRY_MAX: Duration = Duration::from_secs(1);
+/// A gateway that is silent for longer may have lost the question.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Producers wait for this answer, and ask again by themselves.
+const ENROL_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Carries questions until there are no more, or the gateway stops.
+pub async fn run(transactions: &Transactions, mut inbox: mpsc::Receiver<Asked>) {
+    let cancel = &transactions.shared.cancel;
+    while let Some(Some(Asked { question, mut reply })) = cancel.run_until_cancelled(inbox.recv()).await {
+        let (transactions, cancel) = (transactions.clone(), cancel.clone());
+        transactions.shared.tasks.clone().spawn(async move {
+            // Cancel-safe: a question whose answer nobody hears is asked again by whoever needs it.
+            tokio::select! {
+                biased;
+                () = cancel.cancelled() => {}
+                () = reply.closed() => {}
+                answer = transactions.until_answered(&question) => drop(reply.send(answer)),
+            }
+        });
+    }
+}
+
+impl Transactions {
+    async fn until_answered(&self, question: &Question) -> Answer {
+        let (began, mut pause) = (Instant::now(), RETRY);
+        loop {
+            let refused = match self.ask_once(question).await {
+                Ok(answer) => return answer,
+                Err(error) => error,
+            };
+            if let Question::Enrol(_) = question {
+                let busy = refused.error_code().is_none_or(is_busy);
+                if !busy || began.elapsed() >= ENROL_PATIENCE {
+                    return Answer::Enrolled(Err(refused.error_code().unwrap_or(ErrorCode::CoordinatorUnavailable)));
+                }
+            }
+            tracing::debug!(?question, reason = refused.message, "a question about a transaction is asked again");
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(RETRY_MAX);
+        }
+    }
+
+    async fn ask_once(&self, question: &Question) -> Result<Answer, ErrorInfo> {
+        let gateway = &self.shared.gateway;
+        let partition = match question {
+            Question::End(end) if self.is_gone(end.partition) => return Ok(Answer::Gone),
+            Question::End(end) => Some(end.partition),
+            Question::Enrol(enrol) => TOPIC.partition_of(gateway, &enrol.id),
+        };
+        let partition = partition
+            .ok_or_else(|| ErrorInfo::new(ErrorCode::InvalidProducerMapping, "nobody uses transactions here"))?;
+        if gateway.cluster.is_ours(partition) {
+            return self.answer(question.clone()).await;
+        }
+        let TransactionAnswer { number } = self.ask_owner(partition, &to_wire(question)).await?;
+        Ok(match question {
+            Question::Enrol(_) => Answer::Enrolled(Ok(number)),
+            Question::End(_) => Answer::Ended,
+        })
+    }
+
+    /// Asks the gateway that owns the partition, which is another one.
+    pub(super) async fn ask_owner(
+        &self,
+        partition: PartitionId,
+        request: &TransactionRequest,
+    ) -> Result<TransactionAnswer, ErrorInfo> {
+        let gateway = &self.shared.gateway;
+        let owner = gateway.cluster.view.read(|state| {
+            let record = state.partition(partition).filter(|record| state.has_live_owner(record))?;
+            record.owner.as_ref().map(|owner| owner.session)
+        });
+        let address = owner.and_then(|owner| internal_address(&gateway.cluster.view, owner));
+        let address = address.ok_or_else(|| gateway.cluster.not_owner(partition, ErrorCode::NotOwner))?;
+        let asked =
+            gateway.cluster.peers.ask(&address, Role::Gateway, opcode::gateway::TRANSACTION, request, PATIENCE).await;
+        asked.map_err(|error| match error {
+            RpcError::Remote(error) => error,
+            error => ErrorInfo::new(ErrorCode::CoordinatorUnavailable, error.to_string()),
+        })
+    }
+
+    /// Ids are given out in order: one that was and has no record belongs to a deleted topic.
+    fn is_gone(&self, partition: PartitionId) -> bool {
+        self.shared.gateway.cluster.view.read(|state| {
+            let given_out = state.cluster().is_some_and(|cluster| partition.0 < cluster.next_partition);
+            given_out && state.partition(partition).is_none()
+        })
+    }
+
+    /// Another gateway asks.
+    pub async fn serve(&self, request: TransactionRequest) -> Result<TransactionAnswer, ErrorInfo> {
+        let bad = || ErrorInfo::new(ErrorCode::InvalidRequest, "a question about a transaction that does not parse");
+        if let Some(TransactionQuestion::TakeBack(request)) = &request.question {
+            let (coordinator, identity) = hanging::of_wire(request).ok_or_else(bad)?;
+            let number = self.take_back_here(coordinator, identity).await?.into();
+            return Ok(TransactionAnswer { number });
+        }
+        let question = request.question.and_then(from_wire).ok_or_else(bad)?;
+        match self.answer(question).await? {
+            Answer::Enrolled(Ok(number)) => Ok(TransactionAnswer { number }),
+            Answer::Enrolled(Err(code)) => Err(ErrorInfo::new(code, "the producer has no such transaction")),
+            Answer::Ended | Answer::Gone => Ok(TransactionAnswer::default()),
+        }
+    }
+
+    /// Asks the partition or the coordinator, which must be here.
+    pub(super) async fn answer(&self, question: Question) -> Result<Answer, ErrorInfo> {
+        match question {
+            Question::Enrol(enrol) => match self.call(Request::Enrol(enrol)).await {
+                Response::Enrolled(Ok(number)) => Ok(Answer::Enrolled(Ok(number))),
+                Response::Enrolled(Err(code)) => Err(ErrorInfo::new(code, "the producer has no such transaction")),
+                _ => Err(ErrorInfo::new(ErrorCode::Internal, "a coordinator answered with something else")),
+            },
+            Question::End(end) if self.shared.groups.keeps(end.partition) => {
+                match self.shared.groups.ask(end.partition, groups::Request::End(end)).await {
+                    Ok(groups::Response::Ended) => Ok(Answer::Ended),
+                    Ok(_) => Err(ErrorInfo::new(ErrorCode::Internal, "a coordinator answered with something else")),
+                    Err(code) => Err(ErrorInfo::new(code, "the coordinator of groups can't take it now")),
+                }
+            }
+            Question::End(end) => {
+                let (reply, outcome) = oneshot::channel();
+                let wall = self.shared.gateway.clock.wall_ms();
+                self.shared
+                    .gateway
+                    .write
+                    .shards
+                    .tell(end.partition, Control::EndTransaction { end, wall, reply })
+                    .await;
+                match outcome.await {
+                    Ok(Ok(_)) => Ok(Answer::Ended),
+                    Ok(Err(refusal)) => Err(ErrorInfo::new(refusal.code, refusal.reason)),
+                    Err(_) => Err(self.shared.gateway.cluster.not_owner(end.partition, ErrorCode::NotOwner)),
+                }
+            }
+        }
+    }
+}
+
+/// Nothing about the transaction: it is asked again.
+fn is_busy(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NotOwner
+            | ErrorCode::NotCoordinator
+            | ErrorCode::CoordinatorLoading
+            | ErrorCode::CoordinatorUnavailable
+            | ErrorCode::ShuttingDown
+    )
+}
+
+fn to_wire(question: &Question) -> TransactionRequest {
+    let question = match question {
+        Question::Enrol(Enrol { id, producer, epoch, partition, joins }) => TransactionQuestion::Enrol(EnrolRequest {
+            id: id.to_string(),
+            producer: producer.0,
+            epoch: (*epoch).into(),
+            partition: partition.0,
+            joins: *joins,
+        }),
+        Question::End(end) => TransactionQuestion::End(EndRequest {
+            partition: end.partition.0,
+            producer: end.producer.0,
+            epoch: end.epoch.into(),
+            next_epoch: end.next_epoch.into(),
+            number: end.number,
+            commit: end.commit,
+        }),
+    };
+    TransactionRequest { question: Some(question) }
+}
+
+/// None: an epoch that is none.
+fn from_wire(question: TransactionQuestion) -> Option<Question> {
+    let epoch = |epoch| i16::try_from(epoch).ok().filter(|epoch| *epoch >= 0);
+    Some(match question {
+        TransactionQuestion::Enrol(r) => Question::Enrol(Enrol {
+            id: r.id.into(),
+            producer: ProducerId(r.producer),
+            epoch: epoch(r.epoch)?,
+            partition: PartitionId(r.partition),
+            joins: r.joins,
+        }),
+        TransactionQuestion::End(r) => Question::End(End {
+            partition: PartitionId(r.partition),
+            producer: ProducerId(r.producer),
+            epoch: epoch(r.epoch)?,
+            next_epoch: epoch(r.next_epoch)?,
+            number: r.number,
+            commit: r.commit,
+        }),
+        TransactionQuestion::TakeBack(_) => return None,
+    })
+}

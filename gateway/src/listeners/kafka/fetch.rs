@@ -1,0 +1,413 @@
+//! Fetch: what is there up to the limits (KIP-74), or a wait for it.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Instant as StdInstant;
+
+use esker_kafka::{Records, Uuid, code, fetch};
+use esker_metadata_core::rights::Operation;
+use esker_types::Offset;
+use esker_types::error::ErrorInfo;
+use esker_types::transactions::Aborted;
+use esker_types::{ErrorCode, PartitionId};
+use esker_wire::native::GROUP_TOPIC;
+use futures_util::future::select_all;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::brokers::{self, Broker, broker_id};
+use super::connection::{Counted, deadline};
+use super::errors;
+use super::near;
+use super::offsets_topic;
+use super::partitions;
+use super::replay::Replays;
+use super::session::Session;
+use crate::coordinators::transactions::Transactions;
+use crate::read::{aborted_in, cut, gap_before, outside};
+use crate::security::auth::Resource;
+use crate::storage::partition::{Handle, News};
+use crate::telemetry::usage::{Amount, Door, Tier};
+
+/// The isolation level of readers who see transactions whole or not at all.
+const COMMITTED: i8 = 1;
+/// Least share of the room for fetches that is asked for; without even that, an answer holds one batch.
+const SHARE_MIN: usize = 64 << 10;
+
+/// One partition of a request.
+struct Asked {
+    topic: usize,
+    request: fetch::RequestPartition,
+    state: Result<Following, ErrorInfo>,
+    partition: Option<PartitionId>,
+}
+
+struct Following {
+    handle: Arc<Handle>,
+    news: watch::Receiver<News>,
+    /// The partition belongs to `__consumer_offsets`.
+    holds_offsets: bool,
+}
+
+/// What is sent of a partition.
+#[derive(Default)]
+struct Taken {
+    records: Records,
+    len: usize,
+    count: u64,
+    tier: Tier,
+    /// Transactions that were taken back there.
+    aborted: Vec<Aborted>,
+    news: Option<News>,
+    error: Option<ErrorInfo>,
+    /// The broker at which the client should read instead.
+    elsewhere: Option<i32>,
+}
+
+/// Where the limits of a request stand.
+struct Budget {
+    left: usize,
+    taken: usize,
+    /// More can be read now than was taken: of a partition's limit, or because one read gives only so much.
+    more: bool,
+    /// The client is too far over its quota to get any records.
+    throttled: bool,
+}
+
+pub async fn answer(
+    session: &Session,
+    client: &str,
+    replays: &mut Replays,
+    request: fetch::Request,
+) -> (fetch::Response, Option<Counted>) {
+    // With epoch 0 or -1 the request is whole by itself, and ends whatever session it names.
+    if request.session_id != 0 && request.session_epoch > 0 {
+        // We make no sessions, so that this is one of another broker or of a former life.
+        let error_code = code::FETCH_SESSION_ID_NOT_FOUND;
+        return (fetch::Response { error_code, ..Default::default() }, None);
+    }
+    let config = &session.gateway().config.kafka;
+    let until = deadline(StdInstant::now(), request.max_wait_ms, config.fetch_wait_max.0);
+    let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(config.fetch_bytes_max.as_usize());
+    let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0);
+    let committed = request.isolation_level == COMMITTED && Transactions::are_served(session.gateway());
+    let rack = request.rack_id.as_str();
+    let mut rights = session.gateway().security.rights.subscribe();
+    let (topics, mut asked) = resolve(session, (rack, committed), request.topics).await;
+    loop {
+        let quota = session.fetch_bytes_max(client);
+        let wanted = wanted(&asked, bytes_max.min(quota.unwrap_or(0)), committed);
+        let mut room = take_room(session, wanted);
+        let share = room.as_ref().map_or(0, Counted::bytes);
+        let mut budget = Budget { left: share, taken: 0, more: false, throttled: quota.is_none() };
+        let mut taken = Vec::with_capacity(asked.len());
+        for partition in &mut asked {
+            taken.push(take(session, replays, (rack, committed), partition, &mut budget).await);
+        }
+        let urgent = taken.iter().any(|taken| taken.error.is_some() || taken.elsewhere.is_some());
+        // A wait brings nothing but what is new, and none of what lies there already: the next fetch does.
+        let enough = budget.taken >= bytes_min || (budget.taken > 0 && budget.more);
+        if enough || urgent || budget.throttled || Instant::now() >= until || asked.is_empty() {
+            if let Some(room) = &mut room {
+                room.shrink(budget.taken);
+            }
+            session.gateway().telemetry.metrics.read_bytes.inc_by(budget.taken as u64);
+            count(session, (client, rack), &asked, &taken);
+            return (respond(session, topics, asked, taken, committed), room.filter(|_| budget.taken > 0));
+        }
+        drop((taken, room));
+        tokio::select! {
+            () = wait(&mut asked, until) => {}
+            _ = rights.changed() => judge_again(session, &topics, &mut asked),
+        }
+    }
+}
+
+/// What is sent counts for its partitions and for the client.
+fn count(session: &Session, (client, rack): (&str, &str), asked: &[Asked], taken: &[Taken]) {
+    let mut sum = Amount::default();
+    let usage = &session.gateway().telemetry.usage;
+    let is_afar = usage.zones.is_afar(rack);
+    for (asked, taken) in asked.iter().zip(taken).filter(|(_, taken)| taken.len > 0) {
+        let Ok(following) = &asked.state else { continue };
+        let amount = Amount::new(taken.len, taken.count);
+        let counters = following.handle.counters(usage);
+        counters.given(Door::Kafka, amount);
+        counters.found_in(taken.tier, amount);
+        if is_afar {
+            counters.sent_afar(amount);
+        }
+        sum = sum + amount;
+    }
+    if sum != Amount::default() {
+        session.counters(client).given(Door::Kafka, sum);
+        usage.zones.sent_to_reader(rack, sum.bytes);
+    }
+}
+
+/// Topics as named in the request, with all partitions in one list.
+async fn resolve(
+    session: &Session,
+    (rack, committed): (&str, bool),
+    requested: Vec<fetch::RequestTopic>,
+) -> (Vec<(String, Uuid)>, Vec<Asked>) {
+    let (mut topics, mut asked) = (Vec::with_capacity(requested.len()), Vec::new());
+    for requested in requested {
+        let named = partitions::named(session, &requested.topic, requested.topic_id);
+        for request in requested.partitions {
+            let mut partition = None;
+            let state = match &named {
+                Ok(name) => {
+                    follow(session, (rack, committed), name, (request.partition, request.fetch_offset), &mut partition)
+                        .await
+                }
+                Err(error) => Err(error.clone()),
+            };
+            asked.push(Asked { topic: topics.len(), request, state, partition });
+        }
+        topics.push((requested.topic, requested.topic_id));
+    }
+    (topics, asked)
+}
+
+/// Who waits may have lost the right meanwhile.
+fn judge_again(session: &Session, topics: &[(String, Uuid)], asked: &mut [Asked]) {
+    for asked in asked.iter_mut().filter(|asked| asked.state.is_ok()) {
+        let (topic, id) = &topics[asked.topic];
+        let named = partitions::named(session, topic, *id);
+        if let Err(error) = named.and_then(|topic| session.demand(Operation::Read, Resource::Topic(&topic))) {
+            asked.state = Err(error);
+        }
+    }
+}
+
+async fn follow(
+    session: &Session,
+    (rack, committed): (&str, bool),
+    topic: &str,
+    (index, offset): (i32, Offset),
+    partition: &mut Option<PartitionId>,
+) -> Result<Following, ErrorInfo> {
+    session.demand(Operation::Read, Resource::Topic(topic))?;
+    let record = partitions::record(session, topic, index)?;
+    *partition = Some(record.id);
+    // Consumers ask again by themselves: nothing is waited for.
+    let handle = session.gateway().storage.handles.get(record.id).filter(|handle| handle.news().is_ready());
+    let handle = match handle {
+        None => near::closed(session, (rack, committed), &record, offset).await,
+        handle => handle,
+    };
+    let handle = handle.ok_or_else(|| session.gateway().cluster.not_owner(record.id, ErrorCode::NotOwner))?;
+    Ok(Following { news: handle.follow(), handle, holds_offsets: topic == GROUP_TOPIC })
+}
+
+/// Whether there is anything, and how many bytes the request may take of it.
+fn wanted(asked: &[Asked], bytes_max: usize, committed: bool) -> (bool, usize) {
+    let mut most = 0usize;
+    for asked in asked {
+        if let Ok(following) = &asked.state {
+            let behind = end(&following.news.borrow(), committed) > asked.request.fetch_offset;
+            let limit = usize::try_from(asked.request.partition_max_bytes).unwrap_or(0);
+            most = if behind { most.saturating_add(limit.max(1)) } else { most };
+        }
+    }
+    (most > 0, most.min(bytes_max))
+}
+
+/// Room for record bytes, less than wanted when it is short. Never waited for: whoever holds it may be slow to read.
+fn take_room(session: &Session, (any, wanted): (bool, usize)) -> Option<Counted> {
+    if !any {
+        return None;
+    }
+    let room = &session.door.fetches;
+    let mut share = wanted;
+    loop {
+        let permits = u32::try_from(share).unwrap_or(u32::MAX);
+        if let Ok(permit) = room.clone().try_acquire_many_owned(permits) {
+            return Some(Counted::new(permit, session.gateway().telemetry.metrics.kafka_fetch_bytes.clone()));
+        }
+        if share <= SHARE_MIN {
+            return None;
+        }
+        share /= 2;
+    }
+}
+
+/// Where reading ends for now.
+fn end(news: &News, committed: bool) -> Offset {
+    if committed { news.last_stable } else { news.high_watermark }
+}
+
+async fn take(
+    session: &Session,
+    replays: &mut Replays,
+    (rack, committed): (&str, bool),
+    asked: &mut Asked,
+    budget: &mut Budget,
+) -> Taken {
+    let following = match &mut asked.state {
+        Ok(following) => following,
+        Err(error) => return Taken { error: Some(error.clone()), ..Taken::default() },
+    };
+    let news = *following.news.borrow_and_update();
+    let checked = check(session, &following.handle, news, &asked.request).await;
+    if checked.is_ok() && !following.handle.closed_only {
+        let (partition, offset) = (following.handle.id, asked.request.fetch_offset);
+        let elsewhere = near::elsewhere(session, &mut replays.sent, rack, partition, offset);
+        if elsewhere.is_some() {
+            return Taken { news: Some(news), elsewhere, ..Taken::default() };
+        }
+    }
+    let read = match checked {
+        Ok(()) => read(session, replays, following, (news, committed), &asked.request, budget).await,
+        Err(error) => Err(error),
+    };
+    match read {
+        Ok(read) => Taken { news: Some(news), ..read },
+        Err(error) => Taken { news: Some(news), error: Some(error), ..Taken::default() },
+    }
+}
+
+/// Whether the offset may be read here.
+async fn check(
+    session: &Session,
+    handle: &Handle,
+    news: News,
+    request: &fetch::RequestPartition,
+) -> Result<(), ErrorInfo> {
+    let gateway = session.gateway();
+    if !news.is_ready() {
+        return Err(gateway.cluster.not_owner(handle.id, ErrorCode::NotOwner));
+    }
+    partitions::check_epoch(request.current_leader_epoch, news)?;
+    let offset: Offset = request.fetch_offset;
+    match handle.closed_only {
+        true if !(news.log_start..news.high_watermark).contains(&offset) => Err(near::back(offset, news)),
+        false if offset < news.log_start || offset > news.high_watermark => {
+            Err(outside(&gateway.read, handle, offset, news).await)
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn read(
+    session: &Session,
+    replays: &mut Replays,
+    Following { handle, holds_offsets, .. }: &Following,
+    (news, committed): (News, bool),
+    request: &fetch::RequestPartition,
+    budget: &mut Budget,
+) -> Result<Taken, ErrorInfo> {
+    let gateway = session.gateway();
+    let offset: Offset = request.fetch_offset;
+    // The first batch of the first partition that has one goes out whole, however large it is.
+    let at_least_one = budget.taken == 0 && !budget.throttled;
+    let limit = usize::try_from(request.partition_max_bytes).unwrap_or(0).min(budget.left);
+    let end = end(&news, committed);
+    if offset >= end || (limit == 0 && !at_least_one) {
+        budget.more |= offset < end;
+        return Ok(Taken::default());
+    }
+    let mut span = offset..news.high_watermark;
+    let (mut entries, source) = replays.read(session, handle, &mut span, limit).await?;
+    // Only the leader knows whether records follow a gap at the end of the closed segments.
+    if handle.closed_only && (entries.is_empty() || span.start >= end) {
+        return Err(near::back(offset, news));
+    }
+    if span.start >= end {
+        (entries, span.start) = (vec![gap_before(end)], end - 1);
+    }
+    let cut = cut(&entries, span.start..end, limit, at_least_one)?;
+    let cut = if *holds_offsets { offsets_topic::translate(cut, limit, at_least_one)? } else { cut };
+    let aborted = match committed && cut.len > 0 && news.has_aborted {
+        true => aborted_in(&gateway.read, handle, &entries, (span.start, cut.next)).await?,
+        false => Vec::new(),
+    };
+    if handle.closed_only {
+        gateway.telemetry.metrics.kafka_near_bytes.inc_by(cut.len as u64);
+    }
+    // Nothing comes after what is closed: whoever waits for more here has to hear that it is elsewhere.
+    budget.more |= handle.closed_only || (!entries.is_empty() && cut.next < end);
+    if cut.len > 0 {
+        handle.passed.given(cut.len);
+    }
+    budget.taken += cut.len;
+    budget.left = budget.left.saturating_sub(cut.len);
+    Ok(Taken {
+        records: Records(cut.parts),
+        len: cut.len,
+        count: cut.records,
+        tier: source.tier(),
+        aborted,
+        ..Taken::default()
+    })
+}
+
+/// Until something happens in one of the partitions, or the request's time is over.
+async fn wait(asked: &mut [Asked], until: Instant) {
+    let following = asked.iter_mut().filter_map(|asked| asked.state.as_mut().ok());
+    // An error means that the handle is gone, which the next look at it shows.
+    let changes: Vec<_> = following.map(|following| Box::pin(following.news.changed())).collect();
+    match changes.is_empty() {
+        true => tokio::time::sleep_until(until).await,
+        // Late is as good as never: what is there is sent.
+        false => drop(tokio::time::timeout_at(until, select_all(changes)).await),
+    }
+}
+
+/// Every partition that was asked for is in the answer, also those that got no room: some clients wait for ever else.
+fn respond(
+    session: &Session,
+    topics: Vec<(String, Uuid)>,
+    asked: Vec<Asked>,
+    taken: Vec<Taken>,
+    committed: bool,
+) -> fetch::Response {
+    let mut responses: Vec<fetch::Topic> =
+        topics.into_iter().map(|(topic, topic_id)| fetch::Topic { topic, topic_id, partitions: Vec::new() }).collect();
+    let mut leaders = HashMap::new();
+    for (asked, taken) in asked.into_iter().zip(taken) {
+        let error_code = taken.error.as_ref().map_or(code::NONE, errors::read);
+        // Where what is closed ends is not where the log ends: whoever reads up to the high watermark must not stop there.
+        let whole = asked.state.as_ref().is_ok_and(|following| !following.handle.closed_only);
+        let high_watermark = taken.news.filter(|_| whole).map_or(-1, |news| news.high_watermark);
+        let moved = matches!(error_code, code::NOT_LEADER_OR_FOLLOWER | code::FENCED_LEADER_EPOCH);
+        let current_leader = match asked.partition.filter(|_| moved) {
+            Some(partition) => leaders.entry(partition).or_insert_with(|| leader(session, partition)).clone(),
+            None => fetch::Leader::default(),
+        };
+        debug_assert_eq!(taken.len, taken.records.len());
+        responses[asked.topic].partitions.push(fetch::Partition {
+            partition_index: asked.request.partition,
+            error_code,
+            high_watermark,
+            last_stable_offset: taken.news.filter(|_| whole).map_or(-1, |news| news.last_stable),
+            log_start_offset: taken.news.map_or(-1, |news| news.log_start),
+            current_leader,
+            aborted_transactions: committed.then(|| taken.aborted.iter().map(to_wire).collect()),
+            preferred_read_replica: taken.elsewhere.unwrap_or(-1),
+            records: taken.records,
+            ..Default::default()
+        });
+    }
+    let named: BTreeSet<i32> = leaders.values().map(|leader| leader.leader_id).filter(|id| *id > 0).collect();
+    let endpoint = |b: Broker| fetch::NodeEndpoint { node_id: b.id, host: b.host, port: b.port, rack: b.rack };
+    let node_endpoints = brokers::named(session, &named).into_iter().map(endpoint).collect();
+    fetch::Response { responses, node_endpoints, ..Default::default() }
+}
+
+fn to_wire(aborted: &Aborted) -> fetch::AbortedTransaction {
+    let producer_id = i64::try_from(aborted.producer.0).unwrap_or(-1);
+    fetch::AbortedTransaction { producer_id, first_offset: aborted.first }
+}
+
+fn leader(session: &Session, partition: PartitionId) -> fetch::Leader {
+    let hint = session.gateway().cluster.view.read(|state| crate::cluster::owner_hint(state, partition));
+    match hint.gateway {
+        0 => fetch::Leader::default(),
+        gateway => fetch::Leader {
+            leader_id: broker_id(gateway.into()),
+            leader_epoch: i32::try_from(hint.epoch).unwrap_or(i32::MAX),
+        },
+    }
+}

@@ -1,0 +1,306 @@
+//! The `Read` stream: the gateway pushes whole batches from an offset on, as fast as QUIC's flow control lets it, and
+//! then follows the high watermark.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use esker_metadata_core::QuotaKind;
+use esker_metadata_core::rights::Operation;
+use esker_types::error::ErrorInfo;
+use esker_types::{ErrorCode, Frame, Offset, PartitionId, opcode};
+use esker_wire::native::{OffsetRange, Position, ReadBatches, ReadOpen, ReadOpened};
+use tokio::sync::watch;
+
+use super::connection::Client;
+use super::frames::{FrameWriter, StreamError};
+use super::isolation::{Isolation, beyond, up_to};
+use super::lane::{Counted, Kind, Lane};
+use crate::coordinators::transactions::Transactions;
+use crate::gateway::Gateway;
+use crate::read::{
+    Chunk, PartitionReader, Source, aborted_in, closed_end, decided_end, find_position, out_of_range, records,
+};
+use crate::security::Allowance;
+use crate::security::Standing;
+use crate::storage::partition::{Handle, News};
+use crate::storage::tail::CachedEntry;
+use crate::telemetry::usage::{Amount, Counters, Door};
+
+/// How long a stream waits for a partition that is being recovered before the client is sent away to try again.
+pub const RECOVERY_WAIT: Duration = Duration::from_secs(5);
+
+/// One reader.
+struct Reading {
+    gateway: Arc<Gateway>,
+    handle: Arc<Handle>,
+    news: watch::Receiver<News>,
+    standing: Standing,
+    quota: Allowance,
+    client: Arc<Counters>,
+    reader: PartitionReader,
+    lane: Lane,
+    /// As what the lane counts this reader; none before its first push.
+    counted: Option<Counted>,
+    request_id: u64,
+    /// Where the next push begins.
+    offset: Offset,
+    /// Exclusive; `Offset::MAX` = never ends.
+    end: Offset,
+    push_bytes: usize,
+    skip_lost: bool,
+    isolation: Isolation,
+    /// Told with the next push.
+    lost: Option<OffsetRange>,
+}
+
+pub async fn serve(client: &Client, open: Frame, mut writer: FrameWriter) -> Result<(), StreamError> {
+    let error = match begin(client, &open).await {
+        Ok((mut reading, opened)) => {
+            if writer.write(&open.answer(&opened)).await.is_err() {
+                return Ok(());
+            }
+            match reading.push_all(&mut writer).await {
+                Ok(()) => None,
+                Err(Stop::Error(error)) => Some(error),
+                Err(Stop::PeerGone) => return Ok(()),
+            }
+        }
+        Err(error) => Some(error),
+    };
+    if let Some(error) = error {
+        // A client that is gone needs no answer.
+        let _ = writer.write(&open.error_answer(&error)).await;
+    }
+    writer.finish();
+    writer.stopped().await;
+    Ok(())
+}
+
+enum Stop {
+    Error(ErrorInfo),
+    PeerGone,
+}
+
+async fn begin(client: &Client, open: &Frame) -> Result<(Reading, ReadOpened), ErrorInfo> {
+    let gateway = &client.gateway;
+    let invalid = |message: String| ErrorInfo::new(ErrorCode::InvalidRequest, message);
+    let request: ReadOpen = open.decode_control().map_err(|e| invalid(format!("READ_OPEN does not parse: {e}")))?;
+    let start = request.start.ok_or_else(|| invalid("READ_OPEN does not say where to start".to_owned()))?;
+    let topic = request.partition.as_ref().map_or("", |partition| &partition.topic);
+    let standing = Standing::new(&gateway.security, &client.principal, Operation::Read, topic);
+    let record = gateway.cluster.resolve(request.partition.as_ref(), |_| standing.judge().is_ok()).await?;
+    let handle = match gateway.cluster.owned(record.id).await {
+        Err(error) if request.any_gateway && error.error_code() == Some(ErrorCode::NotOwner) => {
+            closed(gateway, record.id, &start, request.committed).await.ok_or(error)?
+        }
+        owned => owned?,
+    };
+    let news = gateway.cluster.recovered(&handle, RECOVERY_WAIT).await?;
+    let isolation = Isolation::of(&request, Transactions::are_served(gateway));
+    let news = News { high_watermark: isolation.end(&news), ..news };
+    let found = find_position(&gateway.read, &handle, news, start).await?;
+    let opened = ReadOpened {
+        topic_id: handle.topic.0.to_vec(),
+        epoch: news.epoch.0,
+        start_offset: found.offset,
+        log_start: news.log_start,
+        high_watermark: news.high_watermark,
+    };
+    let most = gateway.config.read.push_bytes.as_usize().min(client.quota.response_bytes_max());
+    let asked = usize::try_from(request.push_bytes_max).unwrap_or(usize::MAX);
+    let reading = Reading {
+        gateway: gateway.clone(),
+        news: handle.follow(),
+        standing,
+        quota: client.quota.clone(),
+        client: client.counters.clone(),
+        reader: PartitionReader::default(),
+        handle,
+        lane: client.lane.clone(),
+        counted: None,
+        request_id: open.request_id,
+        offset: found.offset,
+        end: if request.end_offset > 0 { request.end_offset } else { Offset::MAX },
+        push_bytes: if asked == 0 { most } else { asked.min(most) },
+        skip_lost: request.skip_lost,
+        isolation,
+        lost: None,
+    };
+    Ok((reading, opened))
+}
+
+/// What is closed of a partition that another gateway owns, if the reader begins in it.
+async fn closed(gateway: &Gateway, id: PartitionId, start: &Position, committed: bool) -> Option<Arc<Handle>> {
+    let committed = committed && Transactions::are_served(gateway);
+    let record = gateway.cluster.view.read(|state| state.partition(id).cloned())?;
+    let end = match committed {
+        true => decided_end(&gateway.read, &record).await?,
+        false => gateway.cluster.view.read(|state| closed_end(state, &record, false))?,
+    };
+    let handle = Handle::closed(&record, end);
+    let readable = handle.news().log_start..handle.news().high_watermark;
+    let begins = match start {
+        Position::Earliest(_) => !readable.is_empty(),
+        Position::Offset(offset) => readable.contains(offset),
+        Position::Latest(_) | Position::TimeMs(_) => false,
+    };
+    begins.then(|| Arc::new(handle))
+}
+
+impl Reading {
+    /// Returns when the end that the client set is reached.
+    async fn push_all(&mut self, writer: &mut FrameWriter) -> Result<(), Stop> {
+        while self.offset < self.end {
+            self.standing.check().map_err(Stop::Error)?;
+            let news = *self.news.borrow_and_update();
+            let news = News { high_watermark: self.isolation.end(&news), ..news };
+            if news.gone {
+                return Err(Stop::Error(self.gateway.cluster.not_owner(self.handle.id, ErrorCode::Moved)));
+            }
+            if self.offset < news.log_start {
+                return Err(Stop::Error(out_of_range(self.offset, news)));
+            }
+            if self.offset < news.high_watermark {
+                self.push_some(news, writer).await?;
+                continue;
+            }
+            if self.lost.is_some() {
+                self.push(&[], news, writer).await?;
+            }
+            if self.handle.closed_only {
+                return Err(Stop::Error(self.gateway.cluster.not_owner(self.handle.id, ErrorCode::NotOwner)));
+            }
+            // Cancel-safe: both only wait.
+            tokio::select! {
+                biased;
+                () = writer.stopped() => return Err(Stop::PeerGone),
+                // An error means that the handle is gone, which the next look at it shows.
+                _ = self.news.changed() => {}
+                refused = self.standing.lost() => return Err(Stop::Error(refused)),
+            }
+        }
+        // The end lies in a lost range, or right after it: without this push the client would request the range again.
+        if self.lost.is_some() {
+            let news = *self.news.borrow();
+            self.push(&[], News { high_watermark: self.isolation.end(&news), ..news }, writer).await?;
+        }
+        Ok(())
+    }
+
+    async fn push_some(&mut self, news: News, writer: &mut FrameWriter) -> Result<(), Stop> {
+        let span = self.offset..news.high_watermark;
+        let read = self.reader.read(&self.gateway.read, &self.handle, span, self.push_bytes).await;
+        let source = self.reader.source();
+        self.gateway.telemetry.metrics.looked_for(source == Source::Tail);
+        match read.map_err(Stop::Error)? {
+            Chunk::Entries(entries) => {
+                match source {
+                    Source::Tail => self.count_as(Kind::Live),
+                    Source::Copies | Source::Bucket => self.count_as(Kind::Replay),
+                    Source::Bookies => {}
+                }
+                let entries = self.readable(entries, &news)?;
+                self.push_in_parts(&entries, news, writer).await
+            }
+            Chunk::Lost { from, to } if self.skip_lost => {
+                self.lost = Some(OffsetRange { from, to });
+                self.offset = to;
+                Ok(())
+            }
+            Chunk::Lost { from, to } => {
+                let message =
+                    format!("records [{from}, {to}) are lost for good; ask to skip lost ranges to read on behind them");
+                Err(Stop::Error(ErrorInfo { from, to, ..ErrorInfo::new(ErrorCode::DataLoss, message) }))
+            }
+            // The news were older than the core's word: look again.
+            Chunk::End => Ok(()),
+        }
+    }
+
+    /// Entries up to what may be read now, which can end inside of one.
+    fn readable(&self, entries: Vec<CachedEntry>, news: &News) -> Result<Vec<CachedEntry>, Stop> {
+        let mut end = news.high_watermark;
+        if self.isolation == Isolation::Unaware
+            && let Some(from) = beyond(&entries, self.offset)
+        {
+            if from <= self.offset {
+                let message = format!(
+                    "records from offset {from} on were written in a transaction or are compacted, which this client can't read: take a newer one"
+                );
+                return Err(Stop::Error(ErrorInfo::new(ErrorCode::UnsupportedVersion, message)));
+            }
+            end = end.min(from);
+        }
+        up_to(entries, self.offset, end).map_err(Stop::Error)
+    }
+
+    fn count_as(&mut self, kind: Kind) {
+        if self.counted.as_ref().is_none_or(|counted| counted.kind() != kind) {
+            self.counted = Some(self.lane.enter(kind));
+        }
+    }
+
+    /// A chunk from a bookie is larger than a push.
+    async fn push_in_parts(
+        &mut self,
+        entries: &[CachedEntry],
+        news: News,
+        writer: &mut FrameWriter,
+    ) -> Result<(), Stop> {
+        let mut rest = entries;
+        while !rest.is_empty() && self.offset < self.end {
+            let mut bytes = 0;
+            let count = rest.iter().take_while(|entry| {
+                bytes += entry.batches.len();
+                bytes <= self.push_bytes
+            });
+            let (now, later) = rest.split_at(count.count().max(1));
+            self.push(now, news, writer).await?;
+            rest = later;
+        }
+        Ok(())
+    }
+
+    async fn push(&mut self, entries: &[CachedEntry], news: News, writer: &mut FrameWriter) -> Result<(), Stop> {
+        // Cancel-safe: all three are.
+        tokio::select! {
+            biased;
+            () = self.quota.admit(QuotaKind::FetchBytes, entries.iter().map(|entry| entry.batches.len()).sum()) => {}
+            () = writer.stopped() => return Err(Stop::PeerGone),
+            refused = self.standing.lost() => return Err(Stop::Error(refused)),
+        }
+        let from = self.offset;
+        if let Some(last) = entries.last() {
+            self.offset = last.end_offset;
+        }
+        let aborted = match self.isolation == Isolation::Committed && news.has_aborted && !entries.is_empty() {
+            true => {
+                let found = aborted_in(&self.gateway.read, &self.handle, entries, (from, self.offset)).await;
+                found.map_err(Stop::Error)?
+            }
+            false => Vec::new(),
+        };
+        let message = ReadBatches {
+            high_watermark: news.high_watermark,
+            log_start: news.log_start,
+            last_stable: news.last_stable,
+            next_offset: self.offset,
+            lost: self.lost.take(),
+            aborted: aborted.into_iter().map(Into::into).collect(),
+            compacted: entries.iter().any(|entry| entry.compacted),
+        };
+        let payload: Vec<Bytes> = entries.iter().map(|entry| entry.batches.clone()).collect();
+        let frame = Frame { payload, ..Frame::new(opcode::client::READ_BATCHES, self.request_id, &message) };
+        self.gateway.telemetry.metrics.read_bytes.inc_by(frame.payload_len() as u64);
+        let bytes = frame.payload_len();
+        self.handle.passed.given(bytes);
+        let amount = Amount::new(bytes, records(entries, from));
+        let counters = self.handle.counters(&self.gateway.telemetry.usage);
+        counters.given(Door::Quic, amount);
+        counters.found_in(self.reader.source().tier(), amount);
+        self.client.given(Door::Quic, amount);
+        writer.write(&frame).await.map_err(|_| Stop::PeerGone)?;
+        Ok(())
+    }
+}

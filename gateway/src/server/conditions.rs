@@ -1,0 +1,65 @@
+//! What this gateway knows of that needs a person. What the other nodes know is asked by [`crate::cluster::round`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use esker_metadata_client::LOOK_EVERY;
+use esker_metadata_core::conditions::{Code, Finding, Late};
+use esker_types::Severity;
+use esker_types::condition::Spoken;
+use tokio_util::sync::CancellationToken;
+
+use crate::gateway::Gateway;
+
+/// A batch that waits longer is not written.
+const BATCH_WAITS: Duration = Duration::from_secs(10);
+/// The oldest closed segment that the bucket should have and has not may be so old.
+const BEHIND: Duration = Duration::from_secs(900);
+
+/// Looks each second, until `cancel`.
+pub async fn watch(gateway: Arc<Gateway>, cancel: CancellationToken) {
+    let mut late = Late::default();
+    loop {
+        let found = look(&gateway, &mut late);
+        gateway.telemetry.board.look("gateway", found);
+        if cancel.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_none() {
+            return;
+        }
+    }
+}
+
+fn look(gateway: &Gateway, late: &mut Late) -> Vec<Finding> {
+    let (name, metrics) = (gateway.config.node_name.as_str(), &gateway.telemetry.metrics);
+    let mut found = Vec::new();
+    let waits = gateway.storage.handles.all().into_iter().filter_map(|handle| handle.waits(gateway.clock.now()));
+    let stuck: Vec<Duration> = waits.filter(|wait| *wait >= BATCH_WAITS).collect();
+    if let Some(longest) = stuck.iter().max() {
+        let (count, longest) = (stuck.len(), Spoken(*longest));
+        let what = format!("batches of {count} partitions of {name} are not written, the oldest for {longest}");
+        found.push(
+            Finding::new(Code::WritesBlocked, name, what).next("Start the bookies that are down, or see their disks"),
+        );
+    }
+    if gateway.admission.throttle.slows() {
+        found.push(Finding::new(Code::Throttling, name, format!("{name} lets producers wait")));
+    }
+    let behind = Duration::from_secs(metrics.offload_backlog_age_seconds.get().unsigned_abs());
+    if behind >= BEHIND {
+        let what = format!("{name} has a segment that has waited for {}", Spoken(behind));
+        found.push(Finding::new(Code::BucketBehind, name, what));
+    }
+    let unreadable = gateway.storage.bucket.as_ref().map(|bucket| bucket.findings.all()).unwrap_or_default();
+    metrics.unreadable_objects.set(unreadable.len() as i64);
+    for all in unreadable.chunk_by(|a, b| a.partition == b.partition) {
+        let worst = all.iter().find(|one| !one.is_redundant).unwrap_or(&all[0]);
+        let more = if all.len() > 1 { format!(" (and {} more)", all.len() - 1) } else { String::new() };
+        let finding = Finding::new(Code::ObjectUnreadable, &worst.name, format!("{worst}{more}")).next(worst.advice());
+        found.push(if worst.is_redundant { finding.severity(Severity::Warn) } else { finding });
+    }
+    let (answered, slow) = metrics.answered();
+    if late.look(answered, slow) {
+        let what = format!("more than 1 of 100 batches at {name} takes over a second");
+        found.push(Finding::new(Code::AppendsSlow, name, what));
+    }
+    found
+}

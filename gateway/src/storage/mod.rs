@@ -1,0 +1,31 @@
+//! Where records are: the tail cache, bookies and the bucket. The write path, the read path and tiering share these.
+
+pub mod bucket;
+pub mod pace;
+pub mod partition;
+pub mod sizes;
+pub mod tail;
+
+use std::sync::Arc;
+
+use esker_bookie_client::BookieClient;
+use esker_threads::Bulk;
+
+use self::bucket::Bucket;
+use self::pace::Pace;
+use self::partition::Handles;
+use self::tail::TailCache;
+
+pub struct Storage {
+    /// The partitions that this gateway leads.
+    pub handles: Arc<Handles>,
+    pub tail: Arc<TailCache>,
+    pub bookies: BookieClient,
+    /// None: no bucket is configured.
+    pub bucket: Option<Bucket>,
+    pub replay_threads: Arc<Bulk>,
+    /// These outlive the offload task, so that uploads which it abandons at shutdown are still aborted.
+    pub offload_threads: Arc<Bulk>,
+    /// Slows compaction while consumers replay.
+    pub pace: Pace,
+}

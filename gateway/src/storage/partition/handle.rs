@@ -1,0 +1,201 @@
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Semaphore, watch};
+
+use esker_gateway_core::partition::Phase;
+use esker_gateway_core::producers::Transactions;
+use esker_metadata_core::PartitionRecord;
+use esker_types::{Epoch, Offset, PartitionId, Time, TopicId};
+
+use super::passed::Passed;
+use super::rules::BatchRules;
+use crate::telemetry::usage::{Counters, Usage};
+
+/// One partition at this gateway, from the moment it is assigned until it is let go. A partition that comes back
+/// gets a new handle: streams that hold an old one end.
+pub struct Handle {
+    pub id: PartitionId,
+    pub topic: TopicId,
+    /// Bytes that may still be appended before something is answered. Producers wait here, and so does their stream.
+    pub room: Arc<Semaphore>,
+    /// Another gateway owns the partition: only closed segments can be read here, and the news never change.
+    pub closed_only: bool,
+    rules: RwLock<BatchRules>,
+    news: watch::Sender<News>,
+    /// Of the partition's core, as of its last step.
+    state_bytes: AtomicUsize,
+    open_bytes: AtomicU64,
+    /// When the oldest append came that the core still has, in nanoseconds of the gateway's clock; `u64::MAX` = there is none.
+    oldest: AtomicU64,
+    /// What went through it here.
+    pub passed: Passed,
+    /// The same for people, whichever handle it had. Not there before anything passes.
+    counters: OnceLock<Arc<Counters>>,
+    /// Transactions at the end of segments that precede a lost range, by segment number. At most one entry per range.
+    pub before_loss: Mutex<HashMap<u64, Arc<Transactions>>>,
+}
+
+/// What readers and producers wait for. Moves forward only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct News {
+    pub phase: Phase,
+    pub epoch: Epoch,
+    /// Offsets below this may be read. Exclusive. Means nothing before the partition was ready once.
+    pub high_watermark: Offset,
+    /// Of all below it is decided whether they count: no transaction that is open can take them back. Exclusive.
+    pub last_stable: Offset,
+    /// The log can hold records of an aborted transaction.
+    pub has_aborted: bool,
+    /// Inclusive.
+    pub log_start: Offset,
+    /// The partition is no longer ours; the handle will never change again.
+    pub gone: bool,
+}
+
+impl Handle {
+    pub fn new(id: PartitionId, topic: TopicId, room: usize) -> Self {
+        let news = News {
+            phase: Phase::Idle,
+            epoch: Epoch(0),
+            high_watermark: 0,
+            last_stable: 0,
+            has_aborted: false,
+            log_start: 0,
+            gone: false,
+        };
+        Self {
+            id,
+            topic,
+            rules: RwLock::default(),
+            room: Arc::new(Semaphore::new(room)),
+            closed_only: false,
+            news: watch::Sender::new(news),
+            state_bytes: AtomicUsize::new(0),
+            open_bytes: AtomicU64::new(0),
+            oldest: AtomicU64::new(u64::MAX),
+            passed: Passed::default(),
+            counters: OnceLock::new(),
+            before_loss: Mutex::default(),
+        }
+    }
+
+    /// For reading the closed segments of a partition that another gateway owns, up to `end`.
+    pub fn closed(record: &PartitionRecord, end: Offset) -> Self {
+        let PartitionRecord { id, topic, epoch, log_start, .. } = *record;
+        let phase = Phase::Ready { epoch };
+        let news = News {
+            phase,
+            epoch,
+            high_watermark: end,
+            last_stable: end,
+            // Nobody here knows better.
+            has_aborted: true,
+            log_start,
+            gone: false,
+        };
+        Self { closed_only: true, news: watch::Sender::new(news), ..Self::new(id, topic, 0) }
+    }
+
+    pub fn counters(&self, usage: &Usage) -> &Arc<Counters> {
+        self.counters.get_or_init(|| usage.of_partition(self.topic, self.id))
+    }
+
+    /// As the topic's settings are now.
+    pub fn rules(&self) -> BatchRules {
+        *self.rules.read()
+    }
+
+    /// Called by the owning shard only.
+    pub fn set_rules(&self, rules: BatchRules) {
+        *self.rules.write() = rules;
+    }
+
+    pub fn news(&self) -> News {
+        *self.news.borrow()
+    }
+
+    /// Follows the news. The first `changed` resolves for what comes after this call.
+    pub fn follow(&self) -> watch::Receiver<News> {
+        self.news.subscribe()
+    }
+
+    /// Memory that the partition takes here, without what is on its way.
+    pub fn state_bytes(&self) -> usize {
+        size_of::<Self>() + self.state_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Of the segment that is written: metadata hears of its size only when it is closed.
+    pub fn open_bytes(&self) -> u64 {
+        self.open_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Called by the owning shard only.
+    pub fn account(&self, state_bytes: usize, open_bytes: u64) {
+        self.state_bytes.store(state_bytes, Ordering::Relaxed);
+        self.open_bytes.store(open_bytes, Ordering::Relaxed);
+    }
+
+    /// How long the oldest append has waited for its quorum, answered by a time-out or not. None: there is none.
+    pub fn waits(&self, now: Time) -> Option<Duration> {
+        let oldest = self.oldest.load(Ordering::Relaxed);
+        (oldest != u64::MAX).then(|| now.since(Time(oldest)))
+    }
+
+    /// Called by the owning shard only, with the time at which the oldest append came that the core still has.
+    pub fn waits_since(&self, oldest: Option<Time>) {
+        self.oldest.store(oldest.map_or(u64::MAX, |at| at.0), Ordering::Relaxed);
+    }
+
+    /// Called by the owning shard only.
+    pub fn publish(&self, change: impl FnOnce(&mut News)) {
+        self.news.send_if_modified(|news| {
+            let before = *news;
+            change(news);
+            assert!(news.high_watermark >= before.high_watermark, "the high watermark of an owner never moves back");
+            *news != before
+        });
+    }
+}
+
+impl News {
+    pub fn is_ready(&self) -> bool {
+        !self.gone && matches!(self.phase, Phase::Ready { .. })
+    }
+}
+
+/// All partitions that this gateway has, for doors. Looked up when a stream opens, not per batch.
+#[derive(Default)]
+pub struct Handles {
+    by_id: RwLock<HashMap<PartitionId, Arc<Handle>>>,
+}
+
+impl Handles {
+    pub fn get(&self, id: PartitionId) -> Option<Arc<Handle>> {
+        self.by_id.read().get(&id).cloned()
+    }
+
+    pub fn put(&self, handle: Arc<Handle>) {
+        let mut handles = self.by_id.write();
+        handles.insert(handle.id, handle);
+    }
+
+    /// Removes exactly this handle: a newer one under the same id stays.
+    pub fn remove(&self, handle: &Arc<Handle>) {
+        let mut handles = self.by_id.write();
+        if handles.get(&handle.id).is_some_and(|held| Arc::ptr_eq(held, handle)) {
+            handles.remove(&handle.id);
+        }
+    }
+
+    pub fn all(&self) -> Vec<Arc<Handle>> {
+        self.by_id.read().values().cloned().collect()
+    }
+
+    pub fn count(&self) -> usize {
+        self.by_id.read().len()
+    }
+}

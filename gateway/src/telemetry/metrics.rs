@@ -1,0 +1,229 @@
+//! What a gateway counts. One function or field per observation; names end in their unit.
+
+use std::time::Duration;
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use prometheus_client::registry::Registry;
+
+use crate::telemetry::stages::Stages;
+use crate::telemetry::unsupported::Unsupported;
+
+/// A batch that takes longer is late.
+const LATE: Duration = Duration::from_secs(1);
+
+/// A label's value, escaped as the format has it: the encoder writes what it is given.
+pub fn label(text: &str) -> String {
+    text.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n")
+}
+
+/// Clones count into the same series.
+#[derive(Clone, Debug)]
+pub struct Metrics {
+    pub partitions: Gauge,
+    pub connections: Gauge,
+    pub connections_refused: Counter,
+    pub streams: Gauge,
+    pub bad_frames: Counter,
+    pub kafka_connections: Gauge,
+    pub kafka_connections_refused: Counter,
+    pub kafka_requests: Counter,
+    pub logins_refused: Counter,
+    pub rights_observed: Counter,
+    pub audit_forgotten: Counter,
+    pub kafka_bad_requests: Counter,
+    pub kafka_unsupported: Unsupported,
+    pub kafka_inflight_bytes: Gauge,
+    pub kafka_decoded_bytes: Gauge,
+    pub kafka_fetch_bytes: Gauge,
+    pub kafka_sent_near: Counter,
+    pub kafka_near_bytes: Counter,
+    pub appended_bytes: Counter,
+    pub appended_entries: Counter,
+    pub appends: Counter,
+    pub recompressed_bytes: Counter,
+    pub append_errors: Counter,
+    pub append_timeouts: Counter,
+    pub append_seconds: Histogram,
+    pub stages: Stages,
+    /// Of them, for whoever looks at their times: all, and those over a second. Not shown, the histogram has them.
+    answered: Counter,
+    answered_late: Counter,
+    pub read_bytes: Counter,
+    tail_hits: Counter,
+    tail_misses: Counter,
+    pub tail_bytes: Gauge,
+    pub bookie_reads: Counter,
+    pub bookie_read_failures: Counter,
+    pub moves: Counter,
+    pub move_seconds: Histogram,
+    pub sessions_lost: Counter,
+    pub alarms: Counter,
+    pub offloaded_bytes: Counter,
+    pub offload_failures: Counter,
+    pub offload_backlog_segments: Gauge,
+    pub offload_backlog_bytes: Gauge,
+    pub offload_backlog_age_seconds: Gauge,
+    pub offload_waiting_segments: Gauge,
+    pub compactions: Counter,
+    pub compaction_read_bytes: Counter,
+    pub compaction_written_bytes: Counter,
+    pub shared_objects: Counter,
+    pub shared_segments: Counter,
+    pub throttled_ms: Counter,
+    pub objects_deleted: Counter,
+    pub objects_swept: Counter,
+    pub scrubbed_bytes: Counter,
+    pub unreadable_objects: Gauge,
+    pub object_reads: Counter,
+    pub object_read_failures: Counter,
+}
+
+impl Metrics {
+    pub fn register(registry: &mut Registry) -> Self {
+        let registry = registry.sub_registry_with_prefix("esker_gateway");
+        let metrics = Self::unregistered();
+        macro_rules! add {
+            ($($field:ident $name:literal $help:literal;)*) => { $(registry.register($name, $help, metrics.$field.clone());)* };
+        }
+        add! {
+            partitions "partitions" "Partitions that this gateway was given";
+            connections "quic_connections" "Open client connections";
+            connections_refused "quic_connections_refused" "Connections refused: too many, or no Hello in time";
+            streams "quic_streams" "Open client streams";
+            bad_frames "bad_frames" "Streams ended because of bytes that are not the protocol";
+            kafka_connections "kafka_connections" "Open connections of Kafka clients";
+            kafka_connections_refused "kafka_connections_refused" "Kafka connections refused: too many, in all or from one address";
+            logins_refused "logins_refused" "Failed authentications by password, token or client certificate";
+            rights_observed "rights_observed" "Requests that no rule allows, taken because the door only observes (rights = observe)";
+            audit_forgotten "audit_forgotten" "Events for __esker_audit that were too many, or could not be written for too long";
+            kafka_requests "kafka_requests" "Requests of Kafka clients";
+            kafka_bad_requests "kafka_bad_requests" "Kafka connections closed because of bytes that are not the protocol, or that came too slowly";
+            kafka_inflight_bytes "kafka_inflight_bytes" "Bytes of Kafka requests above 64 KiB that are not answered yet (bound: kafka.total-inflight)";
+            kafka_decoded_bytes "kafka_decoded_bytes" "Memory that decoded Kafka requests take until they are answered (bound: kafka.total-decoded)";
+            kafka_fetch_bytes "kafka_fetch_bytes" "Record bytes in answers to fetches that are not sent yet (bound: kafka.fetch-total)";
+            kafka_sent_near "kafka_sent_near" "Partitions of fetches whose client was sent to a gateway in its zone";
+            kafka_near_bytes "kafka_near_bytes" "Record bytes of other gateways' partitions served to Kafka clients in this gateway's zone";
+            appended_bytes "appended_bytes" "Bytes of record batches acknowledged by an ack quorum";
+            appended_entries "appended_entries" "Entries acknowledged by an ack quorum";
+            appends "appends" "Batches taken from producers";
+            recompressed_bytes "recompressed_bytes" "Bytes of batches that were compressed anew because of their topic's compression.type";
+            append_errors "append_errors" "Batches refused or failed";
+            append_timeouts "append_timeouts" "Batches answered with unknown outcome after append.timeout";
+            append_seconds "append_seconds" "From a batch's arrival to its answer";
+            read_bytes "read_bytes" "Bytes of record batches sent to readers";
+            tail_hits "tail_cache_hits" "Pushes served from the tail cache";
+            tail_misses "tail_cache_misses" "Pushes that went to bookies";
+            tail_bytes "tail_cache_bytes" "Bytes held by the tail cache";
+            bookie_reads "bookie_reads" "Reads from bookies for clients";
+            bookie_read_failures "bookie_read_failures" "Reads that no bookie could serve";
+            moves "moves" "Partitions handed over on request";
+            move_seconds "move_seconds" "From the freeze of a partition until its new owner was ready";
+            sessions_lost "sessions_lost" "Sessions that ended while this process lived";
+            alarms "alarms" "Partitions that asked for an operator";
+            offloaded_bytes "offloaded_bytes" "Bytes of objects written to the bucket";
+            offload_failures "offload_failures" "Steps of the object tier that failed and are tried again";
+            offload_backlog_segments "offload_backlog_segments" "Closed segments that are not in the bucket yet";
+            offload_backlog_bytes "offload_backlog_bytes" "Bytes of closed segments that are not in the bucket yet";
+            offload_backlog_age_seconds "offload_backlog_age_seconds" "Since the oldest segment that is not in the bucket was closed";
+            offload_waiting_segments "offload_waiting_segments" "Small closed segments that wait for others to share an object with";
+            compactions "compactions" "Passes of compaction over a partition that came to their end";
+            compaction_read_bytes "compaction_read_bytes" "Bytes of entries that compaction read from the bucket";
+            compaction_written_bytes "compaction_written_bytes" "Bytes of objects that compaction wrote to the bucket";
+            shared_objects "shared_objects" "Objects written with the segments of several partitions";
+            shared_segments "shared_segments" "Segments in those objects";
+            throttled_ms "throttled_milliseconds" "Time that batches waited because bookies fill up while the bucket takes too little";
+            objects_deleted "objects_deleted" "Objects and pages deleted from the bucket";
+            objects_swept "objects_swept" "Objects and pages that nothing reached, deleted by the sweep";
+            scrubbed_bytes "scrubbed_bytes" "Bytes that the scrub read from the bucket and verified";
+            unreadable_objects "unreadable_objects" "Objects, blocks and manifest pages of this gateway's partitions that are known to be missing or corrupt";
+            object_reads "object_reads" "Blocks of objects read for clients";
+            object_read_failures "object_read_failures" "Blocks of objects that could not be read";
+        }
+        metrics.stages.register(registry);
+        metrics.kafka_unsupported.register(registry);
+        metrics
+    }
+
+    /// Records were looked for, for a client: they are in the tail cache or not.
+    pub fn looked_for(&self, in_tail: bool) {
+        if in_tail { &self.tail_hits } else { &self.tail_misses }.inc();
+    }
+
+    /// A batch was answered, well or not.
+    pub fn answered_after(&self, took: Duration) {
+        self.append_seconds.observe(took.as_secs_f64());
+        self.answered.inc();
+        if took > LATE {
+            self.answered_late.inc();
+        }
+    }
+
+    /// Batches answered so far, and those of them that took over a second.
+    pub fn answered(&self) -> (u64, u64) {
+        (self.answered.get(), self.answered_late.get())
+    }
+
+    /// For tests and tools that show nothing.
+    pub fn unregistered() -> Self {
+        Self {
+            partitions: Gauge::default(),
+            connections: Gauge::default(),
+            connections_refused: Counter::default(),
+            streams: Gauge::default(),
+            bad_frames: Counter::default(),
+            kafka_connections: Gauge::default(),
+            kafka_connections_refused: Counter::default(),
+            logins_refused: Counter::default(),
+            rights_observed: Counter::default(),
+            audit_forgotten: Counter::default(),
+            kafka_requests: Counter::default(),
+            kafka_bad_requests: Counter::default(),
+            kafka_unsupported: Unsupported::default(),
+            kafka_inflight_bytes: Gauge::default(),
+            kafka_decoded_bytes: Gauge::default(),
+            kafka_fetch_bytes: Gauge::default(),
+            kafka_sent_near: Counter::default(),
+            kafka_near_bytes: Counter::default(),
+            appended_bytes: Counter::default(),
+            appended_entries: Counter::default(),
+            appends: Counter::default(),
+            recompressed_bytes: Counter::default(),
+            append_errors: Counter::default(),
+            append_timeouts: Counter::default(),
+            append_seconds: Histogram::new(exponential_buckets(100e-6, 2.0, 18)),
+            stages: Stages::default(),
+            answered: Counter::default(),
+            answered_late: Counter::default(),
+            read_bytes: Counter::default(),
+            tail_hits: Counter::default(),
+            tail_misses: Counter::default(),
+            tail_bytes: Gauge::default(),
+            bookie_reads: Counter::default(),
+            bookie_read_failures: Counter::default(),
+            moves: Counter::default(),
+            move_seconds: Histogram::new(exponential_buckets(500e-6, 2.0, 16)),
+            sessions_lost: Counter::default(),
+            alarms: Counter::default(),
+            offloaded_bytes: Counter::default(),
+            offload_failures: Counter::default(),
+            offload_backlog_segments: Gauge::default(),
+            offload_backlog_bytes: Gauge::default(),
+            offload_backlog_age_seconds: Gauge::default(),
+            offload_waiting_segments: Gauge::default(),
+            compactions: Counter::default(),
+            compaction_read_bytes: Counter::default(),
+            compaction_written_bytes: Counter::default(),
+            shared_objects: Counter::default(),
+            shared_segments: Counter::default(),
+            throttled_ms: Counter::default(),
+            objects_deleted: Counter::default(),
+            objects_swept: Counter::default(),
+            scrubbed_bytes: Counter::default(),
+            unreadable_objects: Gauge::default(),
+            object_reads: Counter::default(),
+            object_read_failures: Counter::default(),
+        }
+    }
+}

@@ -1,0 +1,4 @@
+//! Background work on closed segments: offload to the bucket, retention and compaction.
+
+pub mod compaction;
+pub mod offload;

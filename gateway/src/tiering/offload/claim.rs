@@ -1,0 +1,25 @@
+use std::time::Duration;
+
+use super::{Bucket, RETRY_MIN};
+use crate::gateway::Gateway;
+
+/// Returns when the bucket is known to be this cluster's, at this incarnation. Until then nothing may be written.
+pub(super) async fn claimed(gateway: &Gateway, bucket: &Bucket) {
+    let mut pause = RETRY_MIN;
+    let mut told = None;
+    loop {
+        let reason = match bucket.ours(gateway.cluster.incarnation(), gateway.cluster.boot).await {
+            Ok(()) => break,
+            Err(reason) => reason,
+        };
+        // A reason is told once, however often it is met.
+        if told.as_ref() != Some(&reason) {
+            tracing::warn!(reason, "the bucket can't be used yet: segments stay on bookies");
+            told = Some(reason);
+        }
+        gateway.telemetry.metrics.offload_failures.inc();
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(gateway.config.objects.retry_max.0.max(Duration::from_millis(1)));
+    }
+    tracing::info!(bucket = bucket.store.location().describe(), "closed segments go to the bucket");
+}

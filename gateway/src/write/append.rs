@@ -1,0 +1,174 @@
+//! The way of a batch from a door to its shard, the same for both doors.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use esker_types::error::ErrorInfo;
+use esker_types::{ByteCount, ErrorCode};
+use esker_wire::batch::{Batch, BatchError, BatchLimits, Compression, DecodeLimits};
+use tokio::sync::oneshot;
+
+use super::WritePath;
+use crate::storage::partition::Handle;
+use crate::telemetry::usage::Amount;
+use crate::write::shard::{Append, Outcome, Room};
+
+/// Records of a batch that is compressed anew may take so many times the size of the topic's largest batch when they are not
+/// compressed: what compresses better is refused, and sent in smaller batches.
+const PLAIN_RATIO_MAX: usize = 16;
+/// And so many bytes, however large batches may be.
+const PLAIN_BYTES_MAX: usize = 128 << 20;
+
+/// A batch on its way.
+pub struct Submitted {
+    pub outcome: oneshot::Receiver<Outcome>,
+    /// When the gateway dated the records, in milliseconds; -1 = the client did.
+    pub append_time_ms: i64,
+    /// What is stored of it, if it is.
+    pub amount: Amount,
+}
+
+/// A batch that is not taken.
+pub struct Refused {
+    pub error: ErrorInfo,
+    /// The records that are the reason, counted from 0. Empty: it is the batch as a whole.
+    pub records: Vec<u32>,
+}
+
+impl From<ErrorInfo> for Refused {
+    fn from(error: ErrorInfo) -> Self {
+        Self { error, records: Vec::new() }
+    }
+}
+
+/// How a batch came.
+#[derive(Clone, Debug, Default)]
+pub struct Terms {
+    /// Its producer has none under way before it.
+    pub oldest: bool,
+    /// It may be part of a transaction; see [`esker_gateway_core::partition::Event::Append`].
+    pub transaction: Option<(Arc<str>, bool)>,
+}
+
+/// Checks a batch, waits for room and hands it to its shard. Batches of one caller arrive in the order of its calls.
+pub async fn submit(path: &WritePath, handle: &Arc<Handle>, batch: Bytes, terms: Terms) -> Result<Submitted, Refused> {
+    let (arrived, now_ms) = (path.clock.now(), path.clock.wall_ms());
+    let rules = handle.rules();
+    let limits = BatchLimits {
+        bytes_max: rules.bytes_max as usize,
+        // Where the gateway dates the records, the client's clock does not matter.
+        timestamp_max_ms: if rules.append_time { i64::MAX } else { now_ms.saturating_add(rules.ahead_ms_max) },
+        transactional: terms.transaction.is_some(),
+        ..BatchLimits::default()
+    };
+    let mut batch = Batch::check(batch, limits).map_err(refuse)?;
+    if rules.keyed {
+        check_keys(path, &batch, limits.bytes_max).await?;
+    }
+    if !rules.append_time && batch.wants_dating() {
+        batch = date(path, batch, limits).await?;
+    }
+    if let Some(wanted) = rules.compression.filter(|wanted| batch.header().compression() != Ok(*wanted)) {
+        batch = recompress(path, batch, wanted, limits.bytes_max).await?;
+    }
+    let append_time_ms = match rules.append_time {
+        true => {
+            batch.stamp_append_time(now_ms);
+            now_ms
+        }
+        false => -1,
+    };
+    path.admission.rate.pass(batch.bytes().len(), handle).await;
+    let (waited, admitted) = path.admission.throttle.admit(batch.bytes().len()).await;
+    if !waited.is_zero() {
+        path.metrics.throttled_ms.inc_by(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
+    }
+    if !admitted {
+        let reason = "the bookies' disks fill up because the bucket does not take what it should: send it again later";
+        return Err(ErrorInfo::new(ErrorCode::TimedOutBefore, reason).into());
+    }
+    let amount = Amount::new(batch.bytes().len(), u64::from(batch.count()));
+    let outcome = hand_on(path, handle, batch, terms).await;
+    let outcome = outcome.ok_or_else(|| ErrorInfo::new(ErrorCode::ShuttingDown, "the gateway is stopping"))?;
+    path.metrics.appends.inc();
+    path.metrics.stages.admitted(path.clock.now().since(arrived));
+    Ok(Submitted { outcome, append_time_ms, amount })
+}
+
+/// The end of the way, for batches that are as they should be: waits for room and hands one to its shard. None: the gateway is
+/// stopping.
+pub async fn hand_on(
+    path: &WritePath,
+    handle: &Arc<Handle>,
+    batch: Batch,
+    terms: Terms,
+) -> Option<oneshot::Receiver<Outcome>> {
+    let room = room(path, handle, batch.bytes().len()).await?;
+    let (reply, outcome) = oneshot::channel();
+    let Terms { oldest, transaction } = terms;
+    handle.passed.taken(batch.bytes().len());
+    let sent = path.clock.now();
+    let append = Append { handle: handle.clone(), batch, oldest, transaction, reply, room, sent };
+    path.shards.append(append).await.then_some(outcome)
+}
+
+/// Refuses a batch with a record that compaction could not keep.
+async fn check_keys(path: &WritePath, batch: &Batch, bytes_max: usize) -> Result<(), Refused> {
+    let unpacked = unpacked(bytes_max);
+    let records = look_inside(path, batch.clone(), move |batch| batch.without_key(unpacked)).await?;
+    let Some(first) = records.first() else { return Ok(()) };
+    let reason = format!(
+        "{} of {} records have no key, record {first} is the first: this topic is compacted (cleanup.policy), so each needs one",
+        records.len(),
+        batch.count(),
+    );
+    Err(Refused { error: ErrorInfo::new(ErrorCode::InvalidBatch, reason), records })
+}
+
+/// The batch with its largest timestamp, which the client left empty.
+async fn date(path: &WritePath, batch: Batch, limits: BatchLimits) -> Result<Batch, ErrorInfo> {
+    let unpacked = unpacked(limits.bytes_max);
+    look_inside(path, batch, move |batch| batch.dated(limits, unpacked)).await
+}
+
+/// Reads the records of a batch: at once if they lie open, else where there is room for unpacking.
+async fn look_inside<T: Send + 'static>(
+    path: &WritePath,
+    batch: Batch,
+    read: impl FnOnce(Batch) -> Result<T, BatchError> + Send + 'static,
+) -> Result<T, ErrorInfo> {
+    let found = match batch.header().compression() {
+        Ok(compression) if !compression.is_none() => path.admission.unpacking.run(move || read(batch)).await?,
+        _ => read(batch),
+    };
+    found.map_err(refuse)
+}
+
+/// Waits for room on the way of a batch. One that is larger than all the room there is takes all of it, and goes alone. None: the
+/// gateway is stopping.
+async fn room(path: &WritePath, handle: &Handle, bytes: usize) -> Option<Room> {
+    let config = &path.config.append;
+    let share = |most: ByteCount| u32::try_from(bytes.min(most.as_usize())).unwrap_or(u32::MAX);
+    let partition = handle.room.clone().acquire_many_owned(share(config.partition_inflight)).await.ok()?;
+    let whole = path.admission.room.clone().acquire_many_owned(share(config.total_inflight)).await.ok()?;
+    Some(Room::new(partition, whole))
+}
+
+/// The batch as the topic wants it (`compression.type`). It must still fit the topic.
+async fn recompress(path: &WritePath, batch: Batch, to: Compression, bytes_max: usize) -> Result<Batch, ErrorInfo> {
+    let batch =
+        path.admission.unpacking.run(move || batch.recompressed(to, unpacked(bytes_max))).await?.map_err(refuse)?;
+    path.metrics.recompressed_bytes.inc_by(batch.bytes().len() as u64);
+    match batch.bytes().len() {
+        bytes if bytes > bytes_max => Err(refuse(BatchError::TooLarge { bytes, max: bytes_max })),
+        _ => Ok(batch),
+    }
+}
+
+fn unpacked(bytes_max: usize) -> DecodeLimits {
+    DecodeLimits { bytes_max: bytes_max.saturating_mul(PLAIN_RATIO_MAX).min(PLAIN_BYTES_MAX) }
+}
+
+fn refuse(error: BatchError) -> ErrorInfo {
+    ErrorInfo::new(error.code(), error.to_string())
+}
