@@ -10,6 +10,7 @@ use esker_cache_core::backup::BackupName;
 use esker_cache_core::claim::{Claim, Standing};
 use esker_metadata_core::{Change, ClusterRecord, State, encode_snapshot};
 use esker_store::{Error, Kind, Store};
+use esker_types::backoff;
 use esker_types::{BootId, ClusterId};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -130,7 +131,7 @@ impl Backups {
                     }
                     _ => tracing::debug!(%error, "the metadata is still not in the bucket"),
                 }
-                let wait = RETRY_MIN.saturating_mul(1 << (plan.failures - 1).min(16)).min(interval);
+                let wait = backoff::delay(RETRY_MIN, interval, plan.failures - 1);
                 plan.not_before = Instant::now() + wait;
             }
         }

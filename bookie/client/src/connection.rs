@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use esker_bookie_core::owner::{Add, AddAnswer, AddAnswerKind};
 use esker_bookie_core::wire::{self, AddStatus, AddStatusKind};
 use esker_net::{FrameReceiver, FrameSender, TrySendError};
+use esker_types::backoff;
 use esker_types::{BookieId, Frame, InstanceId, Role, opcode};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -148,7 +149,7 @@ impl Shared {
 /// but the link itself.
 async fn keep_connected(shared: &Arc<Shared>, client: &Weak<Inner>) {
     let bookie = shared.bookie;
-    let mut wait = None;
+    let mut retries = 0u32;
     loop {
         let Some(inner) = client.upgrade() else { return };
         let (first, longest) = (inner.config.redial_min, inner.config.redial_max);
@@ -167,7 +168,7 @@ async fn keep_connected(shared: &Arc<Shared>, client: &Weak<Inner>) {
                 shared.set_link(None);
                 shared.tell(client, false).await;
                 tracing::debug!(%bookie, "connection lost");
-                wait = None;
+                retries = 0;
             }
             // Told each time: segments that were opened since the last try learn of it too.
             Err(reason) => {
@@ -176,9 +177,8 @@ async fn keep_connected(shared: &Arc<Shared>, client: &Weak<Inner>) {
                 shared.tell(client, false).await;
             }
         }
-        let pause = wait.map_or(first, |w: std::time::Duration| (w * 2).min(longest));
-        wait = Some(pause);
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(backoff::delay(first, longest, retries)).await;
+        retries = retries.saturating_add(1);
     }
 }
 

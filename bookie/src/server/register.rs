@@ -8,6 +8,7 @@ use esker_metadata_core::{
     Answer, BookieQuery, BookieRecord, ClusterQuery, ClusterRecord, InstanceQuery, OpenOn, Query, RegisterBookie,
     Reply, SegmentsQuery, VERSION_MAX,
 };
+use esker_types::backoff::Backoff;
 use esker_types::{BookieId, BootId, ErrorCode, InstanceId, SegmentId, SessionId};
 use tokio_util::sync::CancellationToken;
 
@@ -61,7 +62,7 @@ impl Directory {
     }
 
     async fn ask(&self, query: Query) -> Result<Answer, RegisterError> {
-        let mut pause = RETRY;
+        let mut pause = Backoff::new(RETRY, RETRY_MAX);
         loop {
             match self.cancel.run_until_cancelled(self.store.read(query.clone())).await {
                 None => return Err(RegisterError::Cancelled),
@@ -72,19 +73,18 @@ impl Directory {
         }
     }
 
-    async fn wait(&self, pause: &mut Duration, reason: &str) -> Result<(), RegisterError> {
-        match *pause {
+    async fn wait(&self, pause: &mut Backoff, reason: &str) -> Result<(), RegisterError> {
+        match pause.peek() {
             RETRY => tracing::info!(reason, "waiting for metadata"),
             _ => tracing::debug!(reason, "still waiting for metadata"),
         }
-        let slept = self.cancel.run_until_cancelled(tokio::time::sleep(*pause)).await;
-        *pause = (*pause * 2).min(RETRY_MAX);
+        let slept = self.cancel.run_until_cancelled(tokio::time::sleep(pause.take())).await;
         slept.ok_or(RegisterError::Cancelled)
     }
 
     /// The cluster, once it is born.
     pub async fn cluster(&self) -> Result<Arc<ClusterRecord>, RegisterError> {
-        let mut pause = RETRY;
+        let mut pause = Backoff::new(RETRY, RETRY_MAX);
         loop {
             match self.ask(Query::Cluster(ClusterQuery {})).await? {
                 Answer::Cluster(answer) => match answer.cluster {
@@ -139,7 +139,7 @@ impl Directory {
             version: VERSION_MAX,
             replaces: registration.replaces,
         };
-        let mut pause = RETRY;
+        let mut pause = Backoff::new(RETRY, RETRY_MAX);
         loop {
             let proposed = self.store.propose(vec![command.clone().into()]);
             let reason = match self.cancel.run_until_cancelled(proposed).await {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use esker_types::rate::RateLimiter;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -9,8 +10,7 @@ use tokio::time::Instant;
 #[derive(Debug)]
 pub(crate) struct Pace {
     bytes_per_second: u64,
-    /// When the bytes granted so far are paid for.
-    paid_until: Mutex<Option<Instant>>,
+    limiter: Mutex<RateLimiter<Instant>>,
 }
 
 const BURST: Duration = Duration::from_millis(100);
@@ -18,7 +18,7 @@ const BURST: Duration = Duration::from_millis(100);
 impl Pace {
     /// 0 for no bound.
     pub(crate) fn new(bytes_per_second: u64) -> Self {
-        Self { bytes_per_second, paid_until: Mutex::new(None) }
+        Self { bytes_per_second, limiter: Mutex::new(RateLimiter::new(bytes_per_second)) }
     }
 
     /// Waits until `bytes` may pass. Order among waiters is that of their calls.
@@ -31,12 +31,7 @@ impl Pace {
 
     /// When `bytes` that are asked for now may pass.
     fn turn(&self, now: Instant, bytes: u64) -> Instant {
-        let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
-        let earliest = now.checked_sub(BURST).unwrap_or(now);
-        let mut paid_until = self.paid_until.lock();
-        let turn = paid_until.unwrap_or(earliest).max(earliest);
-        *paid_until = Some(turn + cost);
-        turn
+        self.limiter.lock().reserve(now.checked_sub(BURST).unwrap_or(now), bytes).start
     }
 }
 

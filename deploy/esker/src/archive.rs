@@ -7,7 +7,6 @@ use flate2::write::GzEncoder;
 
 use crate::secrets;
 
-const BLOCK: usize = 512;
 /// Of the format's first version.
 const NAME_MAX: usize = 100;
 
@@ -20,7 +19,7 @@ pub struct Packed {
 
 /// See the module.
 pub struct Archive<W: Write> {
-    out: GzEncoder<W>,
+    out: tar::Builder<GzEncoder<W>>,
     /// The one folder that all files are in.
     folder: String,
     /// Seconds since the epoch: the date of all files.
@@ -32,7 +31,7 @@ pub struct Archive<W: Write> {
 
 impl<W: Write> Archive<W> {
     pub fn new(out: W, folder: &str, at: u64, bytes_max: usize) -> Self {
-        let out = GzEncoder::new(out, Compression::default());
+        let out = tar::Builder::new(GzEncoder::new(out, Compression::default()));
         Self { out, folder: folder.to_owned(), at, room: bytes_max, packed: Vec::new() }
     }
 
@@ -43,9 +42,13 @@ impl<W: Write> Archive<W> {
             return Ok(false);
         }
         let name = file_name(name, NAME_MAX - self.folder.len() - 1);
-        self.out.write_all(&header(&format!("{}/{name}", self.folder), text.len(), self.at))?;
-        self.out.write_all(text.as_bytes())?;
-        self.out.write_all(&vec![0; text.len().next_multiple_of(BLOCK) - text.len()])?;
+        let mut header = tar::Header::new_ustar();
+        header.set_mode(0o600);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_size(text.len() as u64);
+        header.set_mtime(self.at);
+        self.out.append_data(&mut header, format!("{}/{name}", self.folder), text.as_bytes())?;
         self.room -= text.len();
         self.packed.push(Packed { name, bytes: text.len() });
         Ok(true)
@@ -59,9 +62,8 @@ impl<W: Write> Archive<W> {
         &self.packed
     }
 
-    pub fn finish(mut self) -> io::Result<W> {
-        self.out.write_all(&[0; 2 * BLOCK])?;
-        self.out.finish()
+    pub fn finish(self) -> io::Result<W> {
+        self.out.into_inner()?.finish()
     }
 }
 
@@ -71,24 +73,6 @@ fn file_name(name: &str, bytes_max: usize) -> String {
     let name: String = name.chars().map(usual).collect();
     let name = name.replace("..", "__");
     name[name.len().saturating_sub(bytes_max)..].trim_start_matches('/').to_owned()
-}
-
-fn header(name: &str, bytes: usize, at: u64) -> [u8; BLOCK] {
-    let mut header = [0; BLOCK];
-    let mut put = |at: usize, text: &str| header[at..at + text.len()].copy_from_slice(text.as_bytes());
-    put(0, name);
-    for (at, field) in [(100, "0000600"), (108, "0000000"), (116, "0000000")] {
-        put(at, field);
-    }
-    put(124, &format!("{bytes:011o}"));
-    put(136, &format!("{at:011o}"));
-    // While it is summed up, the sum itself counts as spaces.
-    put(148, "        ");
-    put(156, "0");
-    put(257, "ustar\x0000");
-    let sum: u32 = header.iter().map(|byte| u32::from(*byte)).sum();
-    header[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
-    header
 }
 
 #[cfg(test)]
@@ -103,7 +87,7 @@ mod tests {
         let long = "x".repeat(200);
         let mut archive = Archive::new(Vec::new(), "bundle", 1_700_000_000, 10_000);
         assert!(archive.add("a.txt", "first\npassword=PLANTED\n").expect("added"));
-        assert!(archive.add("nodes/../../b c", &"é".repeat(BLOCK / 2)).expect("added"));
+        assert!(archive.add("nodes/../../b c", &"é".repeat(256)).expect("added"));
         assert!(archive.add(&long, "").expect("added"));
         assert!(!archive.add("large", &"x".repeat(10_000)).expect("left out"));
         let names: Vec<_> = archive.packed().iter().map(|file| file.name.clone()).collect();
@@ -114,7 +98,7 @@ mod tests {
         assert!(tar.status.success() && tar.stderr.is_empty(), "{}", String::from_utf8_lossy(&tar.stderr));
         let read = |name: &str| std::fs::read_to_string(folder.path().join("bundle").join(name)).expect(name);
         assert_eq!(read("a.txt"), "first\npassword=[hidden]\n");
-        assert_eq!(read(&names[1]), "é".repeat(BLOCK / 2));
+        assert_eq!(read(&names[1]), "é".repeat(256));
         assert_eq!(read(&names[2]), "");
     }
 }

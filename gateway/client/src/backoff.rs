@@ -1,32 +1,32 @@
 use std::time::Duration;
 
+use esker_types::backoff;
+
 const FIRST: Duration = Duration::from_millis(20);
 const LONGEST: Duration = Duration::from_secs(1);
 
 /// Waits that double, each shortened by up to a half, so that many clients do not come back in step.
 #[derive(Debug)]
 pub(crate) struct Backoff {
-    next: Duration,
+    delays: backoff::Backoff,
     jitter: u64,
 }
 
 impl Backoff {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { next: FIRST, jitter: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1 }
+        Self { delays: backoff::Backoff::new(FIRST, LONGEST), jitter: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1 }
     }
 
     /// Of the next wait, at most.
     pub(crate) fn peek(&self) -> Duration {
-        self.next
+        self.delays.peek()
     }
 
     pub(crate) fn take(&mut self) -> Duration {
         self.jitter ^= self.jitter << 13;
         self.jitter ^= self.jitter >> 7;
         self.jitter ^= self.jitter << 17;
-        let full = self.next;
-        self.next = (full * 2).min(LONGEST);
-        full - full.mul_f64((self.jitter >> 40) as f64 / (1u64 << 25) as f64)
+        backoff::jittered(self.delays.take(), self.jitter)
     }
 
     pub(crate) async fn wait(&mut self) {
@@ -34,7 +34,7 @@ impl Backoff {
     }
 
     pub(crate) fn reset(&mut self) {
-        self.next = FIRST;
+        self.delays.reset();
     }
 }
 

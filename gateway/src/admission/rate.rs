@@ -4,8 +4,7 @@
 //! is not read meanwhile, so that each producer holds up itself. One whose partition has moved on waits no longer, and gives back what it
 //! did not use.
 
-use std::time::Duration;
-
+use esker_types::rate::RateLimiter;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
@@ -14,13 +13,12 @@ use crate::storage::partition::Handle;
 pub struct Rate {
     /// 0 = no bound.
     bytes_per_second: u64,
-    /// When a batch may go on that comes now.
-    next: Mutex<Instant>,
+    limiter: Mutex<RateLimiter<Instant>>,
 }
 
 impl Rate {
     pub fn new(bytes_per_second: u64) -> Self {
-        Self { bytes_per_second, next: Mutex::new(Instant::now()) }
+        Self { bytes_per_second, limiter: Mutex::new(RateLimiter::new(bytes_per_second)) }
     }
 
     /// Waits for the turn of a batch, or until its partition is not here any more.
@@ -37,30 +35,19 @@ impl Rate {
             biased;
             () = sleep_until(at) => {}
             // The sender lives as long as the handle.
-            _ = news.wait_for(|news| news.gone) => self.give_back(bytes),
+            _ = news.wait_for(|news| news.gone) => self.limiter.lock().refund(bytes as u64),
         }
     }
 
     fn place(&self, now: Instant, bytes: usize) -> Instant {
-        let mut next = self.next.lock();
-        let at = (*next).max(now);
-        *next = at + self.cost(bytes);
-        at
-    }
-
-    /// Those that came later keep their places; who comes next goes earlier.
-    fn give_back(&self, bytes: usize) {
-        let mut next = self.next.lock();
-        *next = next.checked_sub(self.cost(bytes)).unwrap_or(*next);
-    }
-
-    fn cost(&self, bytes: usize) -> Duration {
-        Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64)
+        self.limiter.lock().reserve(now, bytes as u64).start
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use esker_types::{PartitionId, TopicId};
     use futures_util::FutureExt;
 
@@ -81,9 +68,9 @@ mod tests {
     async fn who_has_moved_on_waits_for_nothing_and_takes_nothing() {
         let (rate, here) = (Rate::new(1_000), Handle::new(PartitionId(1), TopicId([1; 16]), 1));
         assert!(rate.pass(1_000_000, &here).now_or_never().is_some(), "the first one goes on its way");
-        let next = *rate.next.lock();
+        let next = rate.place(Instant::now(), 0);
         here.publish(|news| news.gone = true);
         assert!(rate.pass(5_000, &here).now_or_never().is_some());
-        assert_eq!(*rate.next.lock(), next);
+        assert_eq!(rate.place(Instant::now(), 0), next);
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use esker_types::backoff;
 use esker_types::{Frame, Role};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -32,11 +33,11 @@ struct Inner {
 struct Slot {
     live: Mutex<Option<Rpc>>,
     /// Held by the one task that dials; the others wait for its result.
-    dial: tokio::sync::Mutex<Backoff>,
+    dial: tokio::sync::Mutex<Failures>,
 }
 
 #[derive(Default)]
-struct Backoff {
+struct Failures {
     failures: u32,
     next: Option<Instant>,
     last: String,
@@ -73,15 +74,15 @@ impl Pool {
         match self.inner.network.connect(address, role).await {
             Ok(link) => {
                 let rpc = Rpc::without_pushes(link);
-                *backoff = Backoff::default();
+                *backoff = Failures::default();
                 *slot.live.lock() = Some(rpc.clone());
                 Ok(rpc)
             }
             Err(error) => {
                 let config = self.inner.network.config();
-                let wait = config.reconnect_min.saturating_mul(1 << backoff.failures.min(16));
+                let wait = backoff::delay(config.reconnect_min, config.reconnect_max, backoff.failures);
                 backoff.failures += 1;
-                backoff.next = Some(Instant::now() + wait.min(config.reconnect_max));
+                backoff.next = Some(Instant::now() + wait);
                 backoff.last = error.to_string();
                 Err(error)
             }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use esker_metadata_core::{CommandBatch, State};
 use esker_types::AllRules;
+use esker_types::backoff::Backoff;
 use openraft::storage::{RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::RwLock;
@@ -156,7 +157,7 @@ impl Machine {
     /// or out of reach now may not be later; a disk that fails ends the node by its log.
     async fn save(&self, meta: SnapshotMeta, state: State) -> Result<SnapshotFile, StorageError> {
         let _writing = self.writing.lock().await;
-        let mut pause = RETRY;
+        let mut pause = Backoff::new(RETRY, RETRY_MAX);
         let file = loop {
             let (dir, named, state) = (self.dir.clone(), meta.clone(), state.clone());
             let saved = tokio::task::spawn_blocking(move || dir.save(&named, &state)).await;
@@ -164,8 +165,7 @@ impl Machine {
                 Ok(file) => break file,
                 Err(error) => tracing::warn!(%error, "a snapshot can't be written: it is tried again"),
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            tokio::time::sleep(pause.take()).await;
         };
         let mut current = self.current.write();
         // A snapshot from the leader may have overtaken one that was built here.

@@ -2,6 +2,7 @@
 //! table and the safety switches. No IO, no clock, no randomness, no async.
 
 pub mod about;
+pub mod backoff;
 pub mod checksum;
 pub mod clock;
 pub mod condition;
@@ -15,6 +16,7 @@ pub mod load;
 pub mod moves;
 pub mod object;
 pub mod opcode;
+pub mod rate;
 pub mod rules;
 pub mod segment;
 pub mod testing;

@@ -3,6 +3,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use esker_types::backoff;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -52,10 +53,9 @@ const LONGEST: Duration = Duration::from_secs(5);
 /// The pause before retry number `retry` (from 0): doubling, and anywhere in its upper half, so that many clients do
 /// not come back in step.
 pub(crate) fn pause(retry: u32) -> Duration {
-    let full = FIRST.saturating_mul(1 << retry.min(16)).min(LONGEST);
     // A freshly seeded hasher is the standard library's only source of randomness.
     let random = RandomState::new().hash_one(retry);
-    full.mul_f64(0.5 + 0.5 * (random >> 11) as f64 / (1u64 << 53) as f64)
+    backoff::jittered(backoff::delay(FIRST, LONGEST, retry), random)
 }
 
 #[cfg(test)]

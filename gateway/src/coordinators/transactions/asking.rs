@@ -6,6 +6,7 @@ use esker_gateway_core::ask::{Answer, End, Enrol, Question};
 use esker_gateway_core::groups;
 use esker_gateway_core::transactions::{Request, Response};
 use esker_net::RpcError;
+use esker_types::backoff::Backoff;
 use esker_types::error::ErrorInfo;
 use esker_types::transactions::{EndRequest, EnrolRequest, TransactionAnswer, TransactionQuestion, TransactionRequest};
 use esker_types::{ErrorCode, PartitionId, ProducerId, Role, opcode};
@@ -44,7 +45,7 @@ pub async fn run(transactions: &Transactions, mut inbox: mpsc::Receiver<Asked>) 
 
 impl Transactions {
     async fn until_answered(&self, question: &Question) -> Answer {
-        let (began, mut pause) = (Instant::now(), RETRY);
+        let (began, mut pause) = (Instant::now(), Backoff::new(RETRY, RETRY_MAX));
         loop {
             let refused = match self.ask_once(question).await {
                 Ok(answer) => return answer,
@@ -57,8 +58,7 @@ impl Transactions {
                 }
             }
             tracing::debug!(?question, reason = refused.message, "a question about a transaction is asked again");
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            tokio::time::sleep(pause.take()).await;
         }
     }
 

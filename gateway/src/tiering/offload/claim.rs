@@ -1,11 +1,13 @@
 use std::time::Duration;
 
+use esker_types::backoff::Backoff;
+
 use super::{Bucket, RETRY_MIN};
 use crate::gateway::Gateway;
 
 /// Returns when the bucket is known to be this cluster's, at this incarnation. Until then nothing may be written.
 pub(super) async fn claimed(gateway: &Gateway, bucket: &Bucket) {
-    let mut pause = RETRY_MIN;
+    let mut pause = Backoff::new(RETRY_MIN, gateway.config.objects.retry_max.0.max(Duration::from_millis(1)));
     let mut told = None;
     loop {
         let reason = match bucket.ours(gateway.cluster.incarnation(), gateway.cluster.boot).await {
@@ -18,8 +20,7 @@ pub(super) async fn claimed(gateway: &Gateway, bucket: &Bucket) {
             told = Some(reason);
         }
         gateway.telemetry.metrics.offload_failures.inc();
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(gateway.config.objects.retry_max.0.max(Duration::from_millis(1)));
+        tokio::time::sleep(pause.take()).await;
     }
     tracing::info!(bucket = bucket.store.location().describe(), "closed segments go to the bucket");
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 use esker_cache_core::steps::{Tier, Waiting};
 use esker_metadata_core::PartitionRecord;
 use esker_types::AllRules;
+use esker_types::backoff;
 use tokio::time::Instant;
 
 use super::RETRY_MIN;
@@ -53,7 +54,7 @@ impl Progress {
     pub fn failed(&mut self, own: bool, most: Duration, spread: f64) {
         self.failures = self.failures.saturating_add(1);
         self.alone |= own;
-        let wait = RETRY_MIN.saturating_mul(1 << self.failures.min(16)).min(most);
+        let wait = backoff::delay(RETRY_MIN, most, self.failures);
         self.not_before = Instant::now() + wait / 2 + wait.mul_f64(spread / 2.0);
     }
 }

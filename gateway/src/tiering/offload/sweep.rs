@@ -12,6 +12,7 @@ use esker_cache_core::manifest::{Need, Page, PageRef};
 use esker_cache_core::object::{Directory, Identity};
 use esker_cache_core::steps::{Candidate, Verdict, candidate, doomed, parse, verdict};
 use esker_metadata_core::{Answer, PartitionQuery, Query};
+use esker_types::backoff;
 use esker_types::{AllRules, PageKey, PartitionId, WallMs};
 use futures_util::stream::{self, StreamExt};
 use tokio::time::Instant;
@@ -109,7 +110,7 @@ impl Pace {
             }
             return;
         }
-        let wait = self.retry.saturating_mul(1 << self.failures.min(16)).min(self.interval);
+        let wait = backoff::delay(self.retry, self.interval, self.failures);
         (self.failures, self.not_before) = (self.failures.saturating_add(1), now + wait);
     }
 }

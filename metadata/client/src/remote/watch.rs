@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use esker_metadata_core::{Change, Delta, State};
 use esker_net::{Address, Link};
+use esker_types::backoff::Backoff;
 use esker_types::{Frame, Role, opcode};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -31,7 +32,7 @@ pub(super) async fn run(inner: Arc<Inner>, to: mpsc::Sender<WatchEvent>, cancel:
 
 async fn follow_for_ever(inner: &Inner, to: &mpsc::Sender<WatchEvent>) {
     let mut revision = 0;
-    let mut pause = inner.config.retry_pause;
+    let mut pause = Backoff::new(inner.config.retry_pause, PAUSE_MAX);
     loop {
         let server = inner.leader.any();
         let before = revision;
@@ -40,8 +41,10 @@ async fn follow_for_ever(inner: &Inner, to: &mpsc::Sender<WatchEvent>) {
             return;
         }
         tracing::debug!(%server, why, revision, "metadata watch broke");
-        pause = if revision > before { inner.config.retry_pause } else { (pause * 2).min(PAUSE_MAX) };
-        tokio::time::sleep(pause).await;
+        if revision > before {
+            pause.reset();
+        }
+        tokio::time::sleep(pause.take()).await;
     }
 }
 
