@@ -117,6 +117,8 @@ pub enum Command {
         #[arg(long)]
         ready: bool,
     },
+    /// Wait until a host name resolves to this machine and DNS caches have expired. Example: esker wait-for-dns bookie-1.example.com
+    WaitForDns(crate::commands::wait_for_dns::Options),
     /// What a shell needs to complete these commands. Example: source <(esker completion bash)
     Completion { shell: clap_complete::Shell },
     /// Write the manual's pages, one for each command. Example: esker man /usr/local/share/man/man1

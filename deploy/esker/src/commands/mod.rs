@@ -33,6 +33,7 @@ pub mod top;
 pub mod topic;
 pub mod user;
 pub mod voters;
+pub mod wait_for_dns;
 
 use esker_program::{lines, parse, record};
 

@@ -18,3 +18,4 @@ mod stored;
 mod support;
 mod top;
 mod upkeep;
+mod wait_for_dns;
