@@ -15,6 +15,7 @@ groups:
             {{- else if eq $labels.code "no-owner" }}Start gateways
             {{- else if eq $labels.code "last-copy" }}Don't stop the bookie that has it; start those that have the others
             {{- else if eq $labels.code "object-unreadable" }}Restore the object in the bucket, or run `esker bucket declare-lost`
+            {{- else if eq $labels.code "superseded" }}Stop the cluster that should not run; to keep this one, run `esker cluster reclaim-bucket`
             {{- else if eq $labels.code "disk-full" }}Add a bookie, or shorten retention.ms of large topics
             {{- else if eq $labels.code "throttling" }}Run `esker bucket check` with the bucket's URL
             {{- else if eq $labels.code "certificate" }}Issue a new certificate with `esker tls issue`

@@ -3,22 +3,27 @@
 //! Written at an interval, and soon after topics were made, changed or deleted: those can't be told from the objects.
 //! Nothing waits for it. A bucket in trouble costs backups, never commands.
 
+mod claim;
+mod follow;
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use esker_cache_core::backup::BackupName;
 use esker_cache_core::claim::{Claim, Standing};
+use esker_metadata_client::Board;
 use esker_metadata_core::{Change, ClusterRecord, State, encode_snapshot};
 use esker_store::{Error, Kind, Store};
 use esker_types::backoff;
 use esker_types::{BootId, ClusterId};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::ObjectsConfig;
 use crate::leadership::Leadership;
 use crate::metrics::Metrics;
+use crate::proposer::Proposer;
 use crate::raft::NodeId;
 use crate::raft::machine::Applied;
 
@@ -29,6 +34,9 @@ pub struct Backups {
     pub config: ObjectsConfig,
     pub node: NodeId,
     pub boot: BootId,
+    pub name: String,
+    pub proposer: Proposer,
+    pub board: Board,
     pub applied: Arc<Applied>,
     pub leadership: Leadership,
     pub metrics: Arc<Metrics>,
@@ -71,13 +79,38 @@ impl Backups {
                 biased;
                 () = cancel.cancelled() => return,
                 _ = watch.wait_for(|now| *now != Some(term)) => {}
-                () = self.lead() => return,
+                () = self.use_bucket() => return,
             }
+            self.report_superseded(None);
+        }
+    }
+
+    /// Returns when the node stops.
+    async fn use_bucket(&self) {
+        let mut revisions = self.applied.news.revision();
+        let cluster = loop {
+            revisions.borrow_and_update();
+            if let Some(cluster) = self.applied.read(|state| state.cluster().cloned()) {
+                break cluster;
+            }
+            if revisions.changed().await.is_err() {
+                return;
+            }
+        };
+        if let Some(read_only) = &cluster.read_only {
+            self.store.forbid_writes();
+            return self.follow_source(read_only).await;
+        }
+        let reclaimed = Notify::new();
+        tokio::select! {
+            biased;
+            () = self.lead(&reclaimed) => {}
+            () = self.watch_claim(&cluster, &reclaimed) => {}
         }
     }
 
     /// Returns when there is no news any more: the node stops.
-    async fn lead(&self) {
+    async fn lead(&self, reclaimed: &Notify) {
         let mut revisions = self.applied.news.revision();
         let now = Instant::now();
         let looked = *revisions.borrow_and_update();
@@ -89,6 +122,7 @@ impl Backups {
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(due) => self.write_due(&mut plan).await,
+                () = reclaimed.notified() => (plan.at, plan.not_before) = (Instant::now(), Instant::now()),
                 changed = revisions.changed() => {
                     if changed.is_err() {
                         return;
@@ -176,7 +210,7 @@ impl Backups {
             Standing::Unclaimed => "nobody's claim to it holds".to_owned(),
             Standing::Foreign(other) => format!("it belongs to cluster {other}: give each cluster a place of its own"),
             Standing::Superseded(life) => {
-                format!("this cluster was recovered from it, as its life {life}: stop this one")
+                format!("incarnation {life} holds its claim: stop this cluster, or run `esker cluster reclaim-bucket`")
             }
         };
         Err(Error::new(Kind::Invalid, "write to", self.store.location().describe(), why))

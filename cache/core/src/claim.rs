@@ -17,6 +17,8 @@ pub const CLAIM_MAX: u64 = 512;
 
 const WHAT: &str = "claim";
 const FIRST_LINE: &str = "esker claim 1";
+/// Of a claim with a `holder` line. Older releases reject it, and therefore stop writing.
+const FIRST_LINE_RECLAIM: &str = "esker claim 2";
 
 /// Says that a bucket holds the objects of a cluster, from this incarnation on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +27,14 @@ pub struct Claim {
     pub incarnation: u8,
     /// The process that made it. Tells two that race for one incarnation apart.
     pub by: BootId,
+}
+
+/// A claim as it is stored. A superseded cluster takes the bucket back with a new claim that names its incarnation as holder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoredClaim {
+    pub claim: Claim,
+    /// The incarnation that may write. If it is below the claim's number, the incarnations between them are abandoned.
+    pub holder: u8,
 }
 
 /// What a claim found in the bucket means for a cluster.
@@ -60,6 +70,43 @@ pub fn standing(cluster: ClusterId, incarnation: u8, newest: Option<&Claim>) -> 
         Some(claim) if claim.incarnation > incarnation => Standing::Superseded(claim.incarnation),
         Some(claim) if claim.incarnation == incarnation => Standing::Ours,
         _ => Standing::Unclaimed,
+    }
+}
+
+impl StoredClaim {
+    /// Where `cluster` at `incarnation` stands, if this is the newest claim.
+    pub fn standing(&self, cluster: ClusterId, incarnation: u8) -> Standing {
+        match standing(cluster, incarnation, Some(&self.claim)) {
+            Standing::Ours | Standing::Superseded(_) if self.holder == incarnation => Standing::Ours,
+            Standing::Ours | Standing::Superseded(_) => Standing::Superseded(self.holder),
+            other => other,
+        }
+    }
+}
+
+impl fmt::Display for StoredClaim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = self.claim.to_string();
+        match self.holder == self.claim.incarnation {
+            true => f.write_str(&text),
+            false => writeln!(f, "{}holder {}", text.replacen(FIRST_LINE, FIRST_LINE_RECLAIM, 1), self.holder),
+        }
+    }
+}
+
+impl FromStr for StoredClaim {
+    type Err = FormatError;
+
+    fn from_str(text: &str) -> Result<Self, FormatError> {
+        let Some(fields) = text.strip_prefix(FIRST_LINE_RECLAIM) else {
+            return text.parse().map(|claim: Claim| Self { claim, holder: claim.incarnation });
+        };
+        let claim: Claim = format!("{FIRST_LINE}{fields}").parse()?;
+        let holder = text.lines().nth(4).and_then(|line| line.strip_prefix("holder ")?.parse::<u8>().ok());
+        match holder.filter(|holder| *holder < claim.incarnation && text.ends_with('\n')) {
+            Some(holder) => Ok(Self { claim, holder }),
+            None => FormatError::damaged(WHAT, "its holder is missing or malformed"),
+        }
     }
 }
 
@@ -111,6 +158,22 @@ mod tests {
         }
         assert!(text.replace("claim 1", "claim 2").parse::<Claim>().is_err());
         assert_eq!((claimed(&claim(3).key()), claimed("claims/03"), claimed("claims/300")), (Some(3), None, None));
+    }
+
+    #[test]
+    fn a_reclaim_gives_the_bucket_to_its_holder_alone() {
+        let reclaim = StoredClaim { claim: claim(14), holder: 12 };
+        let text = reclaim.to_string();
+        assert_eq!(
+            text,
+            format!("esker claim 2\ncluster {OURS}\nincarnation 14\nby {}\nholder 12\n", reclaim.claim.by)
+        );
+        assert_eq!(text.parse(), Ok(reclaim));
+        assert!((0..text.len()).all(|cut| text[..cut].parse::<StoredClaim>().is_err()));
+        assert!(text.parse::<Claim>().is_err(), "a release that knows only version 1 must stop writing");
+        let standings = [11, 12, 13, 15].map(|incarnation| reclaim.standing(OURS, incarnation));
+        let superseded = Standing::Superseded(12);
+        assert_eq!(standings, [superseded, Standing::Ours, superseded, Standing::Unclaimed]);
     }
 
     #[test]

@@ -40,6 +40,16 @@ impl Store {
         Ok(names)
     }
 
+    /// The revision of the newest backup of `incarnation`; 0 if only other incarnations have backups, None if there are none.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn backed_up_revision(&self, incarnation: u8) -> Result<Option<u64>, Error> {
+        let names = self.backups().await?;
+        let newest = names.iter().find(|name| name.incarnation == incarnation).map_or(0, |name| name.revision);
+        Ok((!names.is_empty()).then_some(newest))
+    }
+
     /// The state that a backup holds.
     ///
     /// # Errors

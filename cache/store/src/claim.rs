@@ -1,7 +1,7 @@
 //! Claiming a bucket for a cluster, and seeing whose it is.
 
 use bytes::Bytes;
-use esker_cache_core::claim::{CLAIM_MAX, CLAIMS, Claim, Standing, claimed, standing};
+use esker_cache_core::claim::{CLAIM_MAX, CLAIMS, Claim, Standing, StoredClaim, claimed};
 
 use crate::{Class, Error, Kind, Store};
 
@@ -17,14 +17,83 @@ impl Store {
     /// # Errors
     /// Those of a store; `Damaged` if the claim does not parse.
     pub async fn newest_claim(&self) -> Result<Option<Claim>, Error> {
+        Ok(self.current_claim(None).await?.map(|stored| stored.claim))
+    }
+
+    /// The newest claim. With `known`, an earlier result, this costs one HEAD request unless there is a newer one.
+    ///
+    /// # Errors
+    /// As [`Store::newest_claim`].
+    pub async fn current_claim(&self, known: Option<StoredClaim>) -> Result<Option<StoredClaim>, Error> {
+        if let Some(StoredClaim { claim, .. }) = known {
+            let Some(incarnation) = claim.incarnation.checked_add(1) else { return Ok(known) };
+            match self.size(&Claim { incarnation, ..claim }.key(), CLASS).await {
+                Err(error) if error.kind == Kind::NotFound => return Ok(known),
+                found => _ = found?,
+            }
+        }
+        match self.claim_numbers().await?.pop() {
+            Some(number) => self.read_claim(number).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Ascending.
+    async fn claim_numbers(&self) -> Result<Vec<u8>, Error> {
         let listed = self.list(CLAIMS, None, CLAIMS_MAX, CLASS).await?;
-        let newest = listed.iter().filter_map(|object| claimed(&object.key).map(|number| (number, &object.key))).max();
-        let Some((number, key)) = newest else { return Ok(None) };
-        let text = self.read_whole(key, CLAIM_MAX, CLASS).await?;
-        let damaged = |why: &str| Error::new(Kind::Damaged, "read", key, why);
+        let mut numbers: Vec<u8> = listed.iter().filter_map(|object| claimed(&object.key)).collect();
+        numbers.sort_unstable();
+        Ok(numbers)
+    }
+
+    async fn read_claim(&self, number: u8) -> Result<StoredClaim, Error> {
+        let key = format!("{CLAIMS}/{number}");
+        let text = self.read_whole(&key, CLAIM_MAX, CLASS).await?;
+        let damaged = |why: &str| Error::new(Kind::Damaged, "read", &key, why);
         let text = std::str::from_utf8(&text).map_err(|_| damaged("it is no text"))?;
-        let claim: Claim = text.parse().map_err(|e: esker_cache_core::FormatError| damaged(&e.to_string()))?;
-        if claim.incarnation == number { Ok(Some(claim)) } else { Err(damaged("it is another one's")) }
+        let stored: StoredClaim = text.parse().map_err(|e: esker_cache_core::FormatError| damaged(&e.to_string()))?;
+        if stored.claim.incarnation == number { Ok(stored) } else { Err(damaged("it is another one's")) }
+    }
+
+    /// Takes the bucket back for a superseded cluster. Returns the incarnation that held it, or None if `mine` already did.
+    ///
+    /// # Errors
+    /// As [`Store::newest_claim`]; `Invalid` if it is another cluster's bucket; `Exists` if another claim came first.
+    pub async fn reclaim(&self, mine: &Claim) -> Result<Option<u8>, Error> {
+        let invalid = |why: String| Error::new(Kind::Invalid, "reclaim", self.location().describe(), why);
+        let Some(newest) = self.current_claim(None).await? else { return Ok(None) };
+        match newest.standing(mine.cluster, mine.incarnation) {
+            Standing::Ours | Standing::Unclaimed => Ok(None),
+            Standing::Foreign(other) => Err(invalid(format!("it belongs to another cluster, {other}"))),
+            Standing::Superseded(holder) => {
+                let number = newest.claim.incarnation.checked_add(1);
+                let incarnation = number.ok_or_else(|| invalid("all 256 claim numbers are used".to_owned()))?;
+                let stored = StoredClaim { claim: Claim { incarnation, ..*mine }, holder: mine.incarnation };
+                self.create(&stored.claim.key(), Bytes::from(stored.to_string()), CLASS).await?;
+                Ok(Some(holder))
+            }
+        }
+    }
+
+    /// The incarnations that a reclaim has abandoned. What they wrote is not part of the cluster's history.
+    ///
+    /// # Errors
+    /// Those of a store.
+    pub async fn abandoned_incarnations(&self) -> Result<Vec<u8>, Error> {
+        let mut abandoned = Vec::new();
+        // Claim 0 has no earlier holder.
+        for number in self.claim_numbers().await?.into_iter().rev().filter(|number| *number > 0) {
+            if abandoned.contains(&number) {
+                continue;
+            }
+            match self.read_claim(number).await {
+                Ok(stored) => abandoned.extend((stored.holder..number).map(|below| below + 1)),
+                // A damaged claim must not prevent a restore.
+                Err(error) if error.kind.is_loss() => tracing::warn!(%error, "ignoring an unreadable claim"),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(abandoned)
     }
 
     /// Makes sure that the bucket is `mine`, claiming it if nobody has. Another process of the same incarnation is as
@@ -34,8 +103,8 @@ impl Store {
     /// As [`Store::newest_claim`].
     pub async fn claim(&self, mine: &Claim) -> Result<Standing, Error> {
         for _ in 0..TRIES {
-            let newest = self.newest_claim().await?;
-            let found = standing(mine.cluster, mine.incarnation, newest.as_ref());
+            let newest = self.current_claim(None).await?;
+            let found = newest.map_or(Standing::Unclaimed, |newest| newest.standing(mine.cluster, mine.incarnation));
             if found != Standing::Unclaimed {
                 return Ok(found);
             }

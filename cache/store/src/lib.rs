@@ -8,6 +8,7 @@ mod claim;
 mod config;
 mod directory;
 mod inspect;
+mod liveness;
 pub mod recover;
 mod store;
 pub mod testing;

@@ -241,6 +241,9 @@ pub enum Topic {
         /// The largest first
         #[arg(long, value_enum, default_value_t = Order::Name)]
         sort: Order,
+        /// List the deleted topics that can still be undeleted
+        #[arg(long, conflicts_with = "sort")]
+        deleted: bool,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
@@ -267,9 +270,33 @@ pub enum Topic {
         #[command(flatten)]
         connect: Connect,
     },
-    /// Example: esker topic delete logs
+    /// Delete a topic; it can be undeleted during the grace period (esker.topic.undelete.ms). Example: esker topic delete logs
     Delete {
         name: String,
+        /// Delete it permanently, without a grace period
+        #[arg(long)]
+        purge: bool,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Restore a deleted topic with its records, configs and committed offsets. Example: esker topic undelete logs
+    Undelete {
+        name: String,
+        /// Topic id, from `esker topic list --deleted` [default: the most recently deleted topic of this name]
+        #[arg(long)]
+        id: Option<esker_types::TopicId>,
+        /// Restore it under this name; committed offsets do not follow
+        #[arg(long = "as", value_name = "NAME")]
+        new_name: Option<String>,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Permanently remove a deleted topic before its grace period ends. Example: esker topic purge logs
+    Purge {
+        name: String,
+        /// Topic id; required if several deleted topics have this name
+        #[arg(long)]
+        id: Option<esker_types::TopicId>,
         #[command(flatten)]
         connect: Connect,
     },

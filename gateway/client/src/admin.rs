@@ -124,6 +124,7 @@ impl Admin {
         self.any::<Done>(Call::new("validate topic", op::CALL_VALIDATE_ALTER_TOPIC, &request)).await.map(drop)
     }
 
+    /// Deletes a topic. If the cluster has a grace period, [`Admin::undelete_topic`] restores it until then.
     pub async fn delete_topic(&self, name: &str) -> Result<Done, Error> {
         let call = |topic_id| {
             Call::new("delete topic", op::CALL_DELETE_TOPIC, &DeleteTopic { name: name.to_owned(), topic_id })

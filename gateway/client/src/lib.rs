@@ -50,6 +50,7 @@ mod rights;
 mod stream;
 mod tls;
 mod transactions;
+mod undo;
 mod upkeep;
 mod usage;
 
@@ -68,3 +69,4 @@ pub use producer::{Delivered, Delivery, Producer, ProducerConfig, Record};
 pub use reader::{Batches, Fetched, FetchedRecords, History, Reader, ReaderConfig, Scan, Start};
 pub use rights::{Membership, UserChange};
 pub use transactions::{Transaction, TransactionConfig, TransactionError, TransactionalProducer};
+pub use undo::UndeleteOptions;

@@ -1,6 +1,7 @@
 //! Metadata commands as text for the audit log. The text never contains any part of a credential.
 
 use esker_metadata_core::rights::{Acl, AclFilter, Pattern, Permission};
+use esker_metadata_core::trash::{PROTECTION, UNDELETE_MS};
 use esker_metadata_core::{AlterQuota, AlterUser, CLUSTER_WIDE, Command, NodeRef, QuotaFor, Setting, State};
 use esker_types::{PartitionId, TopicId};
 
@@ -27,6 +28,9 @@ pub fn describe(state: &State, command: &Command) -> Option<Change> {
         Command::AlterTopic(c) => format!("alter topic {}{}", topic(state, c.topic), configs(&c.settings)),
         Command::AddPartitions(c) => format!("grow topic {} to {} partitions", topic(state, c.topic), c.total),
         Command::DeleteTopic(c) => format!("delete topic {}", topic(state, c.topic)),
+        Command::TrashTopic(c) => format!("delete topic {}", topic(state, c.topic)),
+        Command::UndeleteTopic(c) => format!("undelete topic {} ({}) as {}", topic(state, c.topic), c.topic, c.name),
+        Command::PurgeTopic(c) => format!("purge topic {} ({})", topic(state, c.topic), c.topic),
         Command::AlterGroup(c) => format!("alter group {}{}", c.name, configs(&c.settings)),
         Command::AlterBroker(c) if c.gateway == CLUSTER_WIDE => format!("alter all gateways{}", configs(&c.settings)),
         Command::AlterBroker(c) => {
@@ -43,6 +47,20 @@ pub fn describe(state: &State, command: &Command) -> Option<Change> {
         // Only the variant's name: its fields might hold a secret.
         other => format!("{other:?}").chars().take_while(char::is_ascii_alphanumeric).collect(),
     }))
+}
+
+/// Whether the command deletes or restores a topic, or changes how long records are kept. Such a change is also a cluster event,
+/// because a cluster without access control has no audit log.
+pub fn affects_retention(command: &Command) -> bool {
+    let is_retention = |Setting { name, .. }: &Setting| {
+        name.contains("retention") || ["cleanup.policy", PROTECTION, UNDELETE_MS].contains(&name.as_str())
+    };
+    match command {
+        Command::DeleteTopic(_) | Command::TrashTopic(_) | Command::UndeleteTopic(_) | Command::PurgeTopic(_) => true,
+        Command::AlterTopic(c) => c.settings.iter().any(is_retention),
+        Command::AlterBroker(c) => c.settings.iter().any(is_retention),
+        _ => false,
+    }
 }
 
 fn topic(state: &State, id: TopicId) -> String {

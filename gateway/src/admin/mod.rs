@@ -29,6 +29,7 @@ pub mod quorum;
 pub mod quotas;
 pub mod segments;
 pub mod topics;
+pub mod trash;
 pub mod usage;
 pub mod users;
 

@@ -18,7 +18,8 @@ pub async fn placed(view: &View, topics: &[TopicId], until: Instant) {
     loop {
         let revision = view.revision();
         let settled = view.read(|state| {
-            topics.iter().filter_map(|id| state.topic(*id)).all(|topic| state.is_placed(topic)) || !state.can_place()
+            topics.iter().filter_map(|id| state.live_topic(*id)).all(|topic| state.is_placed(topic))
+                || !state.can_place()
         });
         if settled || tokio::time::timeout_at(until, view.changed(revision)).await.is_err() {
             return;

@@ -29,7 +29,7 @@ impl Caller<'_> {
                 .read(|state| chunk.iter().map(|command| changes::describe(state, command)).collect());
             let proposed = self.gateway.cluster.propose(chunk.to_vec()).await;
             let mut results = proposed.map(|(revision, results)| (revision, results.into_iter()));
-            for change in changes {
+            for (command, change) in chunk.iter().zip(changes) {
                 let outcome = match &mut results {
                     Ok((revision, results)) => match results.next() {
                         Some(Ok(reply)) => Ok((*revision, reply)),
@@ -39,6 +39,11 @@ impl Caller<'_> {
                     Err(error) => Err(error.clone()),
                 };
                 if let Some(change) = change {
+                    if let (Change::Operation(what), true) =
+                        (&change, outcome.is_ok() && changes::affects_retention(command))
+                    {
+                        self.note_event(what);
+                    }
                     self.audit(change, outcome.as_ref().err());
                 }
                 outcomes.push(outcome);
@@ -55,6 +60,12 @@ impl Caller<'_> {
 
     pub(super) fn audit_operation(&self, what: String) {
         self.audit(Change::Operation(what), None);
+    }
+
+    /// Adds a change to `esker cluster events`.
+    pub(super) fn note_event(&self, what: &str) {
+        let from = self.principal.host().to_canonical();
+        self.gateway.telemetry.board.note(format!("{what}, requested by {} from {from}", self.principal.name));
     }
 
     fn audit(&self, change: Change, error: Option<&ErrorInfo>) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use esker_metadata_core::rights::Operation;
+use esker_metadata_core::trash::{TrashTopic, UNDELETE_VERSION};
 use esker_metadata_core::{AddPartitions, Command, CreateTopic, DeleteTopic, Setting, TopicRecord};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, TopicId};
@@ -126,8 +127,12 @@ pub async fn delete(
             Err(error) => Err(error),
         });
     }
-    let commands =
-        found.iter().map(|topic| topic.clone().map(|topic| DeleteTopic { topic: topic.id }.into())).collect();
+    let version = caller.gateway.cluster.view.read(|state| state.cluster().map_or(0, |cluster| cluster.version));
+    let command = |topic: Arc<TopicRecord>| match version >= UNDELETE_VERSION {
+        true => Command::from(TrashTopic { topic: topic.id }),
+        false => Command::from(DeleteTopic { topic: topic.id }),
+    };
+    let commands = found.iter().map(|topic| topic.clone().map(command)).collect();
     let outcomes = caller.propose_each(commands).await.into_iter().zip(found);
     outcomes.map(|(outcome, topic)| Ok(Deleted { revision: outcome?.0, topic: topic? })).collect()
 }
@@ -137,7 +142,7 @@ fn deletable(caller: Caller<'_>, topic: &TopicRef) -> Result<Arc<TopicRecord>, E
     let name = match topic {
         TopicRef::Name(name) | TopicRef::Both(name, _) => name,
         TopicRef::Id(id) => {
-            let found = caller.gateway.cluster.view.read(|state| state.topic(*id).cloned());
+            let found = caller.gateway.cluster.view.read(|state| state.live_topic(*id).cloned());
             let found =
                 found.ok_or_else(|| ErrorInfo::new(ErrorCode::UnknownTopicId, format!("no topic has the id {id}")))?;
             if !may_delete_any {

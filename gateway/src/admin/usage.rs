@@ -110,7 +110,7 @@ fn by_partition(caller: Caller<'_>, state: &State, seen: &Seen, request: &GetUsa
     let mut visible = BTreeMap::new();
     let rows = seen.partitions.iter().filter_map(|(id, flow)| {
         let record = state.partition(*id)?;
-        let topic = state.topic(record.topic)?;
+        let topic = state.live_topic(record.topic)?;
         let is_visible = *visible.entry(topic.id).or_insert_with(|| may_see(caller, topic, request.internal));
         let owner = record.owner.as_ref().filter(|_| state.has_live_owner(record));
         let gateway = owner.and_then(|owner| state.gateway(owner.gateway)).map(|gateway| gateway.name.clone());

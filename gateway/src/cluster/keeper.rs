@@ -252,6 +252,7 @@ fn partition_news(state: &State, partition: PartitionId) -> Option<PartitionNews
             ahead_ms_max: effective.timestamp_after_max_ms,
             compression: compression_of(effective.compression_type),
             keyed: effective.cleanup_policy != CleanupPolicy::Delete,
+            deleted: topic.trashed.is_some(),
         },
     })
 }

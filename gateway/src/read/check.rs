@@ -74,7 +74,7 @@ pub(super) async fn explain(path: &ReadPath, handle: &Handle, offset: Offset, er
     if handle.closed_only {
         return path.cluster.not_owner(handle.id, ErrorCode::NotOwner);
     }
-    if !bucket.findings.confirms(&found) {
+    if !bucket.findings.confirms(&found, bucket.store.is_read_only()) {
         return error;
     }
     let error = ErrorInfo::new(ErrorCode::CorruptBatch, format!("{found}. {}", found.advice()));

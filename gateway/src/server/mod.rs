@@ -115,6 +115,9 @@ impl Server {
         let cluster = cluster_of(&view).await;
         network.set_cluster(cluster);
         let bucket = Bucket::open(&config.objects, cluster, registry).await?;
+        if let Some(bucket) = bucket.as_ref().filter(|_| view.read(|state| state.is_read_only())) {
+            bucket.store.forbid_writes();
+        }
         let replay_threads = Bulk::for_replays(config.read.replays_yield.then_some(config.read.replay_threads));
         let certificates = ClientCertificates::new(&config.quic, network.config().tls.clone());
         let certificates = Arc::new(certificates.map_err(EndpointError::Clients)?);

@@ -216,6 +216,7 @@ impl Parts {
             async move { audit_log::run(&auditing.security.audit, &auditing.cluster, &auditing.write, stop).await },
         );
         tasks.spawn(gateway.telemetry.board.clone().watch_quorum(gateway.cluster.store.clone(), cancel.clone()));
+        tasks.spawn(crate::tiering::purge::run(gateway.clone(), cancel.clone()));
         // Topics that stay on bookies are few where there is a bucket.
         let memory = gateway.config.objects.clean_memory.as_usize();
         let on_bookies = if gateway.storage.bucket.is_some() { memory / 8 } else { memory };

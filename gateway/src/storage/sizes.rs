@@ -51,7 +51,7 @@ impl Collector for Sizes {
             }
         }
         let named = self.view.read(|state| {
-            let named = topics.into_iter().filter_map(|(id, sizes)| Some((state.topic(id)?.name.clone(), sizes)));
+            let named = topics.into_iter().filter_map(|(id, sizes)| Some((state.live_topic(id)?.name.clone(), sizes)));
             named.collect::<Vec<_>>()
         });
         let sizes = named.into_iter().flat_map(|(name, sizes)| {

@@ -17,6 +17,7 @@ pub mod produce;
 pub mod read;
 pub mod rights;
 pub mod transactions;
+pub mod undo;
 pub mod upkeep;
 pub mod usage;
 
@@ -32,6 +33,7 @@ pub use produce::*;
 pub use read::*;
 pub use rights::*;
 pub use transactions::*;
+pub use undo::*;
 pub use upkeep::*;
 pub use usage::*;
 

@@ -12,6 +12,7 @@ use crate::settings::{
     LOCAL_RETENTION, MESSAGE_BYTES, RETENTION, SEGMENT_BYTES, SEGMENT_MS, SettingValue, Source, Synonym,
     compression_name, compression_type, invalid, number, timestamp_name, timestamp_type,
 };
+use crate::trash::UNDELETE_MS;
 
 /// Settings of topics, and what Kafka calls the brokers' defaults of them; of several the first that is set holds.
 const DEFAULTS: [(&str, &[&str]); 8] = [
@@ -126,7 +127,7 @@ pub(crate) fn names(setting: &str) -> &'static [&'static str] {
 }
 
 fn is_default_of_topics(name: &str) -> bool {
-    DEFAULTS.iter().any(|(_, names)| names.contains(&name))
+    name == UNDELETE_MS || DEFAULTS.iter().any(|(_, names)| names.contains(&name))
 }
 
 impl TopicDefaults {
@@ -169,6 +170,7 @@ impl TopicDefaults {
     fn set(&mut self, name: &str, value: Option<&str>) -> Result<(), Reject> {
         match name {
             "compression.type" => self.compression_type = compression_type(name, value)?,
+            UNDELETE_MS => self.undelete_ms = number(name, value, (0, i64::MAX))?,
             "log.local.retention.ms" => self.local_retention_ms = number(name, value, LOCAL_RETENTION)?,
             "log.message.timestamp.type" => self.timestamp_type = timestamp_type(name, value)?,
             "log.retention.bytes" => self.retention_bytes = number(name, value, RETENTION)?,

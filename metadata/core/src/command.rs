@@ -10,11 +10,13 @@ use esker_types::{
 };
 
 use crate::change::Change;
+use crate::read_only::FollowSource;
 use crate::records::{
     Cleaned, CredentialRecord, GatewayAddresses, Mechanism, NodeRef, ObjectPlace, QuotaFor, QuotaKind, Rate, RootPlace,
     Secret,
 };
 use crate::rights::{Acl, AclFilter};
+use crate::trash::{PurgeTopic, TrashTopic, UndeleteTopic};
 use crate::wire::{self, DecodeError};
 
 /// Commands that may travel as one raft entry.
@@ -499,6 +501,10 @@ crate::union! {
         52 Pin(Pin),
         53 Unpin(Unpin),
         60 Restore(Restore),
+        61 TrashTopic(TrashTopic),
+        62 UndeleteTopic(UndeleteTopic),
+        63 PurgeTopic(PurgeTopic),
+        64 FollowSource(FollowSource),
     }
 }
 
@@ -579,6 +585,10 @@ impl Command {
             Self::Pin(_) => "pin",
             Self::Unpin(_) => "unpin",
             Self::Restore(_) => "restore",
+            Self::TrashTopic(_) => "trash-topic",
+            Self::UndeleteTopic(_) => "undelete-topic",
+            Self::PurgeTopic(_) => "purge-topic",
+            Self::FollowSource(_) => "follow-source",
         }
     }
 }

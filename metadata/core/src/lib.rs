@@ -19,6 +19,7 @@ pub mod index;
 mod placement;
 pub mod plan;
 mod query;
+pub mod read_only;
 mod records;
 mod repair;
 mod reply;
@@ -27,6 +28,7 @@ pub mod rights;
 pub mod settings;
 mod snapshot;
 mod state;
+pub mod trash;
 
 pub use apply::{Applied, COMPACT_NEWEST_VERSION, PARTITIONS_PER_TOPIC_MAX, TOPIC_NAME_MAX, VERSION_MAX, is_reserved};
 pub use change::*;

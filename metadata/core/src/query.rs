@@ -127,7 +127,7 @@ impl State {
             }),
             Query::Topic(q) => {
                 let topic = match q.id {
-                    Some(id) if q.name.is_empty() => self.topic(id),
+                    Some(id) if q.name.is_empty() => self.live_topic(id),
                     _ => self.topic_by_name(&q.name),
                 };
                 Answer::Topic(TopicAnswer { topic: topic.cloned() })

@@ -102,6 +102,7 @@ impl TopicSettings {
             min_insync_replicas: None,
             timestamp_after_max_ms: None,
             cleanup_policy: Chosen(None),
+            deletion_protection: None,
         }
     }
 
@@ -208,14 +209,8 @@ fn set(new: &mut TopicSettings, asked: &mut Asked, change: &Setting, cluster: Qu
         "max.message.bytes" => new.max_message_bytes = number(name, value, MESSAGE_BYTES)?,
         "local.retention.ms" => new.local_retention_ms = number(name, value, LOCAL_RETENTION)?,
         "message.timestamp.type" => new.timestamp_type = timestamp_type(name, value)?,
-        "esker.offload" => {
-            new.offload = match value {
-                None => None,
-                Some("true") => Some(true),
-                Some("false") => Some(false),
-                Some(other) => return Err(not_one_of(name, other, "true or false")),
-            }
-        }
+        "esker.offload" => new.offload = boolean(name, value)?,
+        crate::trash::PROTECTION => new.deletion_protection = boolean(name, value)?,
         "cleanup.policy" => new.cleanup_policy = Chosen(value.map(cleanup::parse).transpose()?),
         "compression.type" => new.compression_type = compression_type(name, value)?,
         "delete.retention.ms" => new.delete_retention_ms = number(name, value, (0, i64::MAX))?,
@@ -279,6 +274,10 @@ pub(crate) fn number<T: TryFrom<i64>>(
         Some(Ok(number)) => Ok(Some(number)),
         _ => Err(not_one_of(name, text, &format!("a whole number of {min} to {max}"))),
     }
+}
+
+fn boolean(name: &str, value: Option<&str>) -> Result<Option<bool>, Reject> {
+    value.map(|text| text.parse().map_err(|_| not_one_of(name, text, "true or false"))).transpose()
 }
 
 fn quorum_part(name: &str, value: Option<&str>) -> Result<Option<u8>, Reject> {

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use esker_types::{BookieId, GatewayId, InstanceId, Member, PartitionId, SegmentId, SessionId, TopicId, WallMs};
+use esker_types::{
+    AllRules, BookieId, GatewayId, InstanceId, Member, PartitionId, SegmentId, SessionId, TopicId, WallMs,
+};
 
 use crate::change::{Change, CredentialKey, Delta};
 use crate::records::{
@@ -32,6 +34,8 @@ pub struct State {
     topics: BTreeMap<TopicId, Arc<TopicRecord>>,
     /// Derived from `topics`.
     names: BTreeMap<String, TopicId>,
+    /// Derived from `topics`: deleted topics in their grace period. They are not in `names`.
+    trashed: BTreeSet<TopicId>,
     partitions: BTreeMap<PartitionId, Arc<PartitionRecord>>,
     segments: BTreeMap<SegmentId, Arc<ClosedSegment>>,
     /// Derived from `segments`: the rows of those that bookies have under another name, by that.
@@ -91,6 +95,7 @@ impl State {
         self.cluster.as_ref()
     }
 
+    /// Also a deleted topic in its grace period. For requests of clients use [`State::live_topic`].
     pub fn topic(&self, id: TopicId) -> Option<&Arc<TopicRecord>> {
         self.topics.get(&id)
     }
@@ -99,7 +104,12 @@ impl State {
         self.names.get(name).and_then(|id| self.topics.get(id))
     }
 
-    /// In order of names.
+    /// Deleted topics in their grace period, in order of ids.
+    pub fn trashed_topics(&self) -> impl Iterator<Item = &Arc<TopicRecord>> {
+        self.trashed.iter().filter_map(|id| self.topics.get(id))
+    }
+
+    /// In order of names, without deleted topics.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicRecord>> {
         self.names.values().filter_map(|id| self.topics.get(id))
     }
@@ -182,7 +192,7 @@ impl State {
 
     /// What a topic has, with all defaults.
     pub fn effective(&self, topic: &TopicRecord) -> EffectiveSettings {
-        topic.settings.effective(self.topic_defaults(topic))
+        self.effective_under::<AllRules>(topic)
     }
 
     pub fn partition(&self, id: PartitionId) -> Option<&Arc<PartitionRecord>> {
@@ -393,6 +403,13 @@ impl State {
         }
     }
 
+    /// The name of a deleted topic can belong to another topic.
+    fn unindex_topic(&mut self, old: &TopicRecord) {
+        if !self.trashed.remove(&old.id) {
+            self.names.remove(&old.name);
+        }
+    }
+
     fn put_row(&mut self, change: &Change) {
         let sum = &mut (&mut self.sum, &mut self.weight);
         match change {
@@ -402,13 +419,16 @@ impl State {
             }
             Change::Topic(row) => {
                 if let Some(old) = put_row(sum, 2, &mut self.topics, row.id, row) {
-                    self.names.remove(&old.name);
+                    self.unindex_topic(&old);
                 }
-                self.names.insert(row.name.clone(), row.id);
+                match row.trashed {
+                    None => _ = self.names.insert(row.name.clone(), row.id),
+                    Some(_) => _ = self.trashed.insert(row.id),
+                }
             }
             Change::TopicGone(key) => {
                 if let Some(old) = drop_row(sum, 2, &mut self.topics, &key.id) {
-                    self.names.remove(&old.name);
+                    self.unindex_topic(&old);
                 }
             }
             Change::Partition(row) => drop(put_row(sum, 3, &mut self.partitions, row.id, row)),

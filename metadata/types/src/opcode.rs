@@ -65,6 +65,10 @@ pub mod client {
     pub const CALL_REMOVE_VOTER: u16 = 161;
     pub const CALL_FINALIZE: u16 = 162;
     pub const CALL_DECLARE_LOST: u16 = 180;
+    pub const CALL_LIST_DELETED_TOPICS: u16 = 181;
+    pub const CALL_UNDELETE_TOPIC: u16 = 182;
+    pub const CALL_PURGE_TOPIC: u16 = 183;
+    pub const CALL_RECLAIM_BUCKET: u16 = 184;
 }
 
 /// To bookies, 200-299.

@@ -102,6 +102,12 @@ pub enum Rule {
     GravesWaitForCopy,
     /// R30: what compaction wrote takes the place of segments when an ack quorum holds all of it, not before.
     RewrittenWhole,
+    /// R55: the objects of a purged topic are deleted only after a metadata backup in the bucket records the purge.
+    PurgeWaitsForBackup,
+    /// R56: a purge names the deletion that it ends, and is rejected if the topic was undeleted since.
+    PurgeNamesDeletion,
+    /// R57: retention is paused while a deleted topic is in its grace period.
+    TrashPausesRetention,
     /// R14: copies that have no record are set aside, and too many of them stop the collection.
     OrphansKept,
     /// I9: after a restore no ordinal of a segment is given out that the lost past may have used.

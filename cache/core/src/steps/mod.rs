@@ -16,5 +16,5 @@ mod tier;
 
 pub use evict::{EvictMarks, Evictions};
 pub use share::{SHARE_SEGMENTS_MAX, Sharing, Waiting, gather};
-pub use sweep::{Candidate, Verdict, candidate, doomed, parse, verdict};
+pub use sweep::{Candidate, Verdict, awaits_backup, candidate, doomed, parse, purge_awaits_backup, verdict};
 pub use tier::{EMPTY_MAX, Event, Policy, Step, Tier};

@@ -4,7 +4,7 @@
 //! THEN read the partition's record linearizably, and judge ([`verdict`]). A name that is reached later than that would
 //! have to be committed by a writer that holds the epoch and waited longer than the age between its PUT and its commit.
 
-use esker_metadata_core::{PartitionRecord, RootPlace, State};
+use esker_metadata_core::{DeletedPartition, PartitionRecord, RootPlace, State};
 use esker_types::{ObjectKey, PageKey, PartitionId, Rule, Rules, SegmentId, WallMs};
 
 use crate::manifest::{Buried, Need, Page, Pages, RootPage, reaches, root_ref, tree_pages};
@@ -65,6 +65,25 @@ pub fn doomed(candidate: &Candidate, state: &State, grace_ms: i64) -> bool {
     let shared = matches!(candidate, Candidate::Object(key) if key.shared);
     let row = state.deleted(candidate.partition()).filter(|_| !shared);
     row.is_some_and(|row| state.wall().0.saturating_sub(row.deleted.0) >= grace_ms)
+}
+
+/// Whether the newest metadata backup still lists this purged partition (R55). `backed_up` is that backup's revision: 0 if it
+/// is of an earlier incarnation, None if there are no backups.
+pub fn purge_awaits_backup<R: Rules>(row: &DeletedPartition, state: &State, backed_up: Option<u64>) -> bool {
+    // A purge of an earlier incarnation came from a backup.
+    let is_ours = state.cluster().is_some_and(|cluster| cluster.incarnation == row.incarnation);
+    R::holds(Rule::PurgeWaitsForBackup) && is_ours && backed_up.is_some_and(|revision| revision < row.revision)
+}
+
+/// Whether a restore could still need a candidate that [`doomed`] or [`verdict`] has released. Use a state that is at least as
+/// new as theirs.
+pub fn awaits_backup<R: Rules>(candidate: &Candidate, state: &State, backed_up: Option<u64>) -> bool {
+    let awaits = |row: &DeletedPartition| purge_awaits_backup::<R>(row, state, backed_up);
+    match candidate {
+        // Any partition can have a segment in it.
+        Candidate::Object(key) if key.shared => state.deleted_partitions().any(|row| awaits(row)),
+        _ => state.deleted(candidate.partition()).is_some_and(|row| awaits(row)),
+    }
 }
 
 /// Judges one candidate by a state that was read, linearizably, after it was listed. `directory` is a shared object's

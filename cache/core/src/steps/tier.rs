@@ -222,6 +222,12 @@ impl<R: Rules> Tier<R> {
             .or_else(|| self.clean(wall, info, policy))
     }
 
+    /// [`Tier::next`] in a read-only cluster: only retention, which changes nothing but its own metadata.
+    pub fn next_read_only(&mut self, clocks: impl Into<Clocks>, info: &PartitionInfo, policy: &Policy) -> Option<Step> {
+        let Clocks { metadata: wall, records } = clocks.into();
+        self.retain(wall, records, info, policy)
+    }
+
     /// Remembers since when versions are current; a handful of them, a part of the grace apart.
     fn look(&mut self, wall: WallMs, info: &PartitionInfo, policy: &Policy) {
         let ver = info.record.root_ver();

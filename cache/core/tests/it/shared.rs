@@ -93,7 +93,15 @@ fn a_buried_tree_keeps_what_its_own_partition_has_in_it() {
 #[test]
 fn deleted_topics_let_go_and_unknown_partitions_do_not() {
     let bucket = Bucket::new();
-    let gone = |id| Change::Deleted(Arc::new(DeletedPartition { id, topic: TopicId([1; 16]), deleted: WallMs(1) }));
+    let gone = |id| {
+        Change::Deleted(Arc::new(DeletedPartition {
+            id,
+            topic: TopicId([1; 16]),
+            deleted: WallMs(1),
+            incarnation: 0,
+            revision: 0,
+        }))
+    };
     let of = |rows: Vec<Change>| State::from_rows(1, WallMs(1_000_000), rows);
     let both = of(vec![gone(FIRST), gone(OTHER)]);
     assert_eq!(judge::<AllRules>(&both, &bucket), DELETED);

@@ -103,7 +103,7 @@ impl Store {
         let bump = Bump { from: cluster.incarnation, incarnation: options.incarnation };
         let lives_without_backup = self.lives_between(bump.from, bump.incarnation).await?;
         let ids: Vec<(Arc<TopicRecord>, u32, PartitionId)> = old
-            .topics()
+            .all_topics()
             .flat_map(|topic| (0..).zip(&topic.partitions).map(|(index, id)| (topic.clone(), index, *id)))
             .collect();
         let shared = Shared::find(self, &old, bump.incarnation).await?;
@@ -139,7 +139,7 @@ impl Store {
         rows.extend(old.user_rows().cloned().map(Change::User));
         rows.extend(old.acls().cloned().map(Change::Acl));
         rows.extend(old.quotas().cloned().map(Change::Quota));
-        for topic in old.topics() {
+        for topic in old.all_topics() {
             let mut topic = TopicRecord::clone(topic);
             topic.settings.quorum = options.quorum.unwrap_or(topic.settings.quorum);
             rows.push(Change::Topic(Arc::new(topic)));

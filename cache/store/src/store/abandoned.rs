@@ -15,6 +15,7 @@ impl Store {
     /// # Errors
     /// `Disk` or `Denied`.
     pub async fn sweep_abandoned(&self, age: Duration, dry_run: bool) -> Result<usize, Error> {
+        self.check_writable("sweep", "unfinished uploads")?;
         let Location::File { dir } = self.location() else { return Ok(0) };
         let (dir, shown) = (dir.clone(), self.location().describe());
         let swept = tokio::task::spawn_blocking(move || sweep(&dir, age, dry_run)).await;

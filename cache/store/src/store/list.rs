@@ -56,7 +56,7 @@ impl Store {
             let page = self.list(folder, after.as_deref(), limit, class).await?;
             let more = page.len() == limit;
             after = page.last().map(|listed| listed.key.clone());
-            page.into_iter().for_each(&mut each);
+            page.into_iter().filter(|listed| !self.hides(&listed.key)).for_each(&mut each);
             if !more {
                 return Ok(());
             }
@@ -75,6 +75,9 @@ impl Store {
         limit: usize,
         class: Class,
     ) -> Result<Vec<Listed>, Error> {
+        if self.hides(folder) {
+            return Ok(Vec::new());
+        }
         let below = if folder.is_empty() { self.root()? } else { Some(self.path(folder.trim_end_matches('/'))?) };
         let after = after.map(|key| self.path(key)).transpose()?;
         let shown = if folder.is_empty() { self.location().describe() } else { folder.to_owned() };

@@ -16,6 +16,7 @@ mod metrics;
 mod open;
 mod profile;
 mod read;
+mod restrict;
 mod retry;
 mod upload;
 mod write;
@@ -23,6 +24,7 @@ mod write;
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use object_store::ObjectStore;
@@ -52,6 +54,8 @@ pub use upload::Upload;
 #[derive(Clone)]
 pub struct Store {
     inner: Arc<Inner>,
+    /// Incarnations that listings leave out.
+    hidden: Arc<[u8]>,
 }
 
 struct Inner {
@@ -62,6 +66,7 @@ struct Inner {
     gates: Gates,
     budget: RetryBudget,
     metrics: StoreMetrics,
+    read_only: AtomicBool,
 }
 
 impl fmt::Debug for Store {

@@ -82,8 +82,8 @@ impl Store {
         );
         let gates = Gates::new(&config);
         let budget = RetryBudget::new(config.retry_budget);
-        let inner = Inner { clients, aws, location, config, gates, budget, metrics };
-        Ok(Self { inner: Arc::new(inner) })
+        let inner = Inner { clients, aws, location, config, gates, budget, metrics, read_only: false.into() };
+        Ok(Self { inner: Arc::new(inner), hidden: Arc::default() })
     }
 
     /// Asks the store whether it is there and lets us in, by looking below the prefix.

@@ -56,7 +56,7 @@ impl Store {
         Ok(Upload {
             store: self.clone(),
             key: key.to_owned(),
-            path: self.path(key)?,
+            path: self.path_to_change("write", key)?,
             class,
             waiting: VecDeque::new(),
             waiting_bytes: 0,

@@ -24,7 +24,7 @@ impl Store {
     }
 
     pub(super) async fn put_chunks(&self, key: &str, chunks: Vec<Bytes>, class: Class) -> Result<(), Error> {
-        let path = self.path(key)?;
+        let path = self.path_to_change("write", key)?;
         let payload: PutPayload = chunks.into_iter().collect();
         let bytes = payload.content_length() as u64;
         let task = Task { operation: "write", subject: key, class, bytes };
@@ -44,7 +44,7 @@ impl Store {
     /// # Errors
     /// `Exists` if another writer was first; else see [`Kind`].
     pub async fn create(&self, key: &str, payload: Bytes, class: Class) -> Result<(), Error> {
-        let path = self.path(key)?;
+        let path = self.path_to_change("create", key)?;
         let task = Task { operation: "create", subject: key, class, bytes: payload.len() as u64 };
         self.run(task, || async {
             let options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
@@ -68,7 +68,7 @@ impl Store {
     /// # Errors
     /// See [`Kind`].
     pub async fn delete(&self, key: &str, class: Class) -> Result<(), Error> {
-        let path = self.path(key)?;
+        let path = self.path_to_change("delete", key)?;
         let task = Task { operation: "delete", subject: key, class, bytes: 0 };
         self.run(task, || async {
             match self.inner.objects().delete(&path).await.map_err(|e| Error::from_store(task.operation, key, e)) {

@@ -89,6 +89,7 @@ impl Lost {
             partitions: vec![PartitionId(P)],
             settings: TopicSettings { retention_ms: Some(77), ..settings },
             internal: false,
+            trashed: None,
         };
         let settings = GroupSettings { consumer_session_timeout_ms: Some(9_000), ..GroupSettings::NONE };
         let mut brokers = BrokerRecord::new(CLUSTER_WIDE);
@@ -354,7 +355,8 @@ async fn what_a_recovery_gives_up_is_said() {
     record.next_offset = 4;
     let settings = TopicSettings::new(Quorum { write: 1, ack: 1 });
     let partitions = vec![record.id];
-    let groups = TopicRecord { id: topic, name: "__groups".to_owned(), partitions, settings, internal: true };
+    let groups =
+        TopicRecord { id: topic, name: "__groups".to_owned(), partitions, settings, internal: true, trashed: None };
     let bookie = |id: u64, name: &str, instance| BookieRecord {
         id: BookieId(id),
         name: name.to_owned(),

@@ -30,6 +30,15 @@ pub enum Bucket {
         #[command(flatten)]
         output: Output,
     },
+    /// List the metadata backups in a bucket, newest first; `esker recover --backup` takes their names.
+    /// Example: esker bucket backups --from s3://logs/prod?region=eu-central-1
+    Backups {
+        /// The bucket
+        #[arg(long, value_name = "URL")]
+        from: String,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Declare offsets lost whose objects are missing or corrupt, so that consumers read past them. Reads the objects of the
     /// range, lists the unreadable offsets, and asks for confirmation. Readable offsets are never declared lost.
     /// Example: esker bucket declare-lost logs/0 --from 1000 --to 2000
@@ -118,6 +127,15 @@ pub struct Recover {
     /// their disks are there
     #[arg(long)]
     pub give_up_bookies: bool,
+    /// Create a copy that reads the bucket and never changes it. The original cluster can keep running
+    #[arg(long, conflicts_with = "take_over")]
+    pub read_only: bool,
+    /// Take the bucket even if the original cluster is running. That cluster is then superseded
+    #[arg(long)]
+    pub take_over: bool,
+    /// How long to wait for a reply from the original cluster before assuming that it is down
+    #[arg(long, value_name = "DURATION", default_value = "5s")]
+    pub probe_timeout: esker_types::Interval,
     /// Say what would come back, and change nothing
     #[arg(long)]
     pub dry_run: bool,

@@ -147,6 +147,11 @@ pub enum Cluster {
     },
     /// Whether a person is needed: exit status 1, and what to do. Example: esker cluster check || mail -s esker admin
     Check(Check),
+    /// Take the bucket back after `esker recover` has given it to a restored cluster. Example: esker cluster reclaim-bucket
+    ReclaimBucket {
+        #[command(flatten)]
+        connect: Connect,
+    },
     /// Allow the formats of the newest version, after every node runs it. Example: esker cluster finalize
     Finalize {
         #[command(flatten)]

@@ -1,8 +1,12 @@
 //! `esker bucket`: make a bucket ready, and prove that a store does what Esker needs.
 
+use std::cmp::Reverse;
+use std::time::UNIX_EPOCH;
+
 use anyhow::{Context, Result, bail};
 use esker_cache::store::{Location, S3, Store, StoreMetrics};
-use esker_cache::{Kind, StoreConfig, config};
+use esker_cache::{Class, Kind, StoreConfig, config};
+use esker_cache_core::backup::{BACKUPS, BackupName};
 use esker_s3admin::{Admin, StepResult, Target};
 use esker_types::Interval;
 use serde_json::json;
@@ -14,6 +18,7 @@ pub async fn run(command: Bucket) -> Result<()> {
     match command {
         Bucket::Setup { url, output } => setup(&url, output.json).await,
         Bucket::Check { url, output } => check(&url, output.json).await,
+        Bucket::Backups { from, output } => backups(&from, output.json).await,
         Bucket::DeclareLost(args) => super::declare_lost::run(args).await,
         Bucket::Sweep { dry_run, connect, output } => sweep(dry_run, &connect, output.json).await,
     }
@@ -23,6 +28,51 @@ fn open(url: &str) -> Result<Store> {
     // Somebody waits at a terminal.
     let config = StoreConfig { deadline: Interval::secs(10), ..config::Config::default().store };
     Ok(Store::open(url, config, StoreMetrics::default())?)
+}
+
+async fn backups(url: &str, json: bool) -> Result<()> {
+    let store = open(url)?;
+    store.forbid_writes();
+    store.probe().await?;
+    let abandoned = store.abandoned_incarnations().await?;
+    let listed = store.list_all(BACKUPS, Class::Foreground).await?;
+    let mut found: Vec<(BackupName, _)> =
+        listed.iter().filter_map(|object| Some((object.key.parse().ok()?, object))).collect();
+    found.sort_by_key(|(name, _)| Reverse(*name));
+    let mut rows = Vec::new();
+    for (name, object) in found {
+        let written = object.modified.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let (written_ms, abandoned) = (i64::try_from(written.as_millis())?, abandoned.contains(&name.incarnation));
+        if json {
+            let document = json!({ "name": object.key, "incarnation": name.incarnation, "revision": name.revision,
+                "written_ms": written_ms, "bytes": object.bytes, "abandoned": abandoned });
+            println!("{document}");
+        }
+        let incarnation = format!("{}{}", name.incarnation, if abandoned { " (abandoned)" } else { "" });
+        rows.push(vec![
+            object.key.clone(),
+            table::moment(written_ms / 1_000 * 1_000),
+            table::bytes(object.bytes),
+            incarnation,
+        ]);
+    }
+    if rows.is_empty() {
+        eprintln!("{} holds no metadata backup: check metadata.objects.url", store.location().describe());
+    } else if !json {
+        table::print(&["BACKUP", "WRITTEN", "SIZE", "INCARNATION"], &rows);
+    }
+    Ok(())
+}
+
+pub(super) async fn reclaim(connect: &Connect) -> Result<()> {
+    match connect::connect(connect).await?.admin().reclaim_bucket().await?.previous_holder {
+        None => eprintln!("this cluster already holds its bucket"),
+        Some(holder) => eprintln!(
+            "reclaimed the bucket from incarnation {holder}: stop that cluster. If it has deleted objects, \
+             `esker bucket declare-lost TOPIC/PARTITION --dry-run` lists the affected offsets"
+        ),
+    }
+    Ok(())
 }
 
 async fn setup(url: &str, json: bool) -> Result<()> {

@@ -56,6 +56,7 @@ pub async fn cluster(command: Cluster) -> Result<()> {
         Cluster::Status { connect, output } => status(&connect, output.json).await?,
         Cluster::Plan { connect, output } => plan::run(&connect, output.json).await?,
         Cluster::Bill { connect, output } => bill::run(&connect, output.json).await?,
+        Cluster::ReclaimBucket { connect } => super::bucket::reclaim(&connect).await?,
         Cluster::Events { connect, output } => events::run(&connect, output.json).await?,
         Cluster::Check(args) => check::run(args).await?,
         Cluster::Finalize { reach } => voters::finalize(&reach).await?,

@@ -9,7 +9,8 @@ use esker_cache::{Class, Kind, Store, StoreConfig, config};
 use esker_cache_core::backup::BackupName;
 use esker_cache_core::claim::Claim;
 use esker_metadata_core::LostRange;
-use esker_types::{Interval, Quorum};
+use esker_metadata_core::read_only::READ_ONLY_VERSION;
+use esker_types::{ClusterId, Interval, Quorum};
 use serde_json::json;
 
 use super::table::{self, moment};
@@ -22,30 +23,93 @@ const INCARNATION_MAX: u8 = u8::MAX;
 pub async fn run(args: Recover) -> Result<()> {
     let config = StoreConfig { deadline: Interval::secs(30), ..config::Config::default().store };
     let store = Store::open(&args.from, config, StoreMetrics::default())?;
+    if args.dry_run || args.read_only {
+        store.forbid_writes();
+    }
     store.probe().await?;
     let target = Target::of(&args)?;
     let backup = args.backup.as_deref().map(str::parse::<BackupName>).transpose()?;
     let incarnation = next_incarnation(&store).await?;
+    let store = without_abandoned(&store, backup).await?;
     eprintln!("reading {}", store.location().describe());
     let mut options = Options { backup, incarnation, quorum: args.quorum_of_topics };
     if args.dry_run {
         return print(&seen(store.plan_recovery(&options).await)?, args.output.json);
     }
+    if args.read_only {
+        return read_only(&args, &store, &target, &options).await;
+    }
     let base = seen(store.recovery_base(options.backup).await)?;
     consent(&args, &base, &store.lives_between(base.cluster.incarnation, incarnation).await?)?;
     let ready = target.ready().await?;
-    // Only what is looked at behind the claim can be built on: from here on what is left of the former cluster deletes
-    // nothing. What it may still write stands below its own life's number, where nothing is ever written over.
-    let mut claim = Claim { cluster: base.cluster.id, incarnation, by: roles::boot_id()? };
-    while !is_first(&store, &claim).await? {
-        claim.incarnation = above(claim.incarnation)?;
-    }
-    options.incarnation = claim.incarnation;
+    refuse_if_running(&args, &store, &base).await?;
+    options.incarnation = claim(&store, base.cluster.id, incarnation).await?;
     let plan = seen(store.plan_recovery(&options).await)?;
     ready.put(&plan.state).await?;
     print(&plan, args.output.json)?;
     eprintln!("{}", ready.next_step(&args.from));
     Ok(())
+}
+
+/// Claims nothing, so the incarnation of the copy exists only in its own metadata.
+async fn read_only(args: &Recover, store: &Store, target: &Target<'_>, options: &Options) -> Result<()> {
+    let ready = target.ready().await?;
+    let mut plan = seen(store.plan_recovery(options).await)?;
+    // A named backup is wanted as it is, for example for records that the original has deleted since.
+    let follows = options.backup.is_none().then_some(plan.backup.incarnation);
+    plan.state = plan.state.into_read_only(follows);
+    plan.bookies.clear();
+    plan.notes.push(
+        "read-only copy: the bucket and the original cluster are unchanged, and nothing is lost there".to_owned(),
+    );
+    ready.put(&plan.state).await?;
+    print(&plan, args.output.json)?;
+    eprintln!("{}", ready.next_step(&args.from));
+    Ok(())
+}
+
+/// Hides what was written by restored clusters from which the bucket was reclaimed. Only a read-only copy may start from one of
+/// their backups: a later restore of a writable one would miss their objects.
+async fn without_abandoned(store: &Store, backup: Option<BackupName>) -> Result<Store> {
+    let abandoned = seen(store.abandoned_incarnations().await)?;
+    match backup.filter(|name| abandoned.contains(&name.incarnation)) {
+        None => Ok(store.without_incarnations(abandoned)),
+        Some(_) if store.is_read_only() => Ok(store.clone()),
+        Some(name) => bail!(
+            "backup {name} is of an incarnation that `esker cluster reclaim-bucket` has abandoned: add --read-only, or \
+             choose another one from `esker bucket backups`"
+        ),
+    }
+}
+
+/// R59: a restore must not take the bucket from a running cluster.
+async fn refuse_if_running(args: &Recover, store: &Store, base: &Base) -> Result<()> {
+    if args.take_over {
+        return Ok(());
+    }
+    eprintln!("checking for {} that the original cluster is not running", args.probe_timeout);
+    if let Some(node) = store.probe_cluster(roles::boot_id()?, args.probe_timeout.0).await? {
+        bail!(
+            "the original cluster is still running: its metadata node {node:?} replied through the bucket. For a drill \
+             or a replay add --read-only; to replace the cluster, stop it first"
+        );
+    }
+    if base.cluster.version < READ_ONLY_VERSION {
+        eprintln!("warning: the original cluster may run a release that does not reply; make sure that it is stopped");
+    }
+    Ok(())
+}
+
+/// Claims the bucket for the first free incarnation from `incarnation` on, and returns it.
+///
+/// Only what is looked at behind the claim can be built on: from here on what is left of the former cluster deletes
+/// nothing. What it may still write stands below its own life's number, where nothing is ever written over.
+async fn claim(store: &Store, cluster: ClusterId, incarnation: u8) -> Result<u8> {
+    let mut claim = Claim { cluster, incarnation, by: roles::boot_id()? };
+    while !is_first(store, &claim).await? {
+        claim.incarnation = above(claim.incarnation)?;
+    }
+    Ok(claim.incarnation)
 }
 
 /// Only what is known to be gone is given up. What the store does not show now would be lost by going on.
@@ -72,7 +136,8 @@ fn consent(args: &Recover, base: &Base, lives_without_backup: &[u8]) -> Result<(
     if !bookies.is_empty() && !args.give_up_bookies {
         bail!(
             "what storage nodes ({}) hold and no object does will not come back, even if their disks are there: see \
-             --dry-run for what is in the bucket, stop all that is left of the cluster, and say --give-up-bookies",
+             --dry-run for what is in the bucket, stop all that is left of the cluster, and say --give-up-bookies; \
+             for a copy beside a running cluster use --read-only instead",
             bookies.join(", ")
         );
     }
@@ -124,7 +189,8 @@ fn print(plan: &Plan, json: bool) -> Result<()> {
             json!({ "cluster_id": cluster.id.to_string(), "incarnation": plan.incarnation,
             "backup": plan.backup.to_string(), "taken_ms": plan.taken.0, "partitions": partitions,
             "unknown_partitions": strange, "given_up": plan.bookies,
-            "lives_without_backup": plan.lives_without_backup, "notes": plan.notes })
+            "lives_without_backup": plan.lives_without_backup, "notes": plan.notes,
+            "read_only": plan.state.is_read_only() })
         );
         return Ok(());
     }

@@ -1,5 +1,7 @@
 //! `esker topic`.
 
+mod deleted;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -33,7 +35,8 @@ pub async fn run(command: Topic) -> Result<()> {
             let created = admin.create_topic(&name, partitions, &pairs).await?;
             eprintln!("created {name} with {} partitions", created.partitions);
         }
-        Topic::List { sort, connect, output } => {
+        Topic::List { deleted: true, connect, output, .. } => deleted::list(&connect, output.json).await?,
+        Topic::List { sort, connect, output, .. } => {
             let admin = connect::connect(&connect).await?.admin();
             let (topics, usage) = tokio::join!(admin.list_topics(false), admin.usage(UsageBy::Topic, false));
             list(&topics?, known(usage), sort, output.json);
@@ -63,10 +66,9 @@ pub async fn run(command: Topic) -> Result<()> {
             admin.alter_topic(&name, partitions.unwrap_or(0), &set, &reset).await?;
             eprintln!("changed {name}");
         }
-        Topic::Delete { name, connect } => {
-            connect::connect(&connect).await?.admin().delete_topic(&name).await?;
-            eprintln!("deleted {name}");
-        }
+        Topic::Delete { name, purge, connect } => deleted::delete(&connect, &name, purge).await?,
+        Topic::Undelete { name, id, new_name, connect } => deleted::undelete(&connect, &name, id, new_name).await?,
+        Topic::Purge { name, id, connect } => deleted::purge(&connect, &name, id).await?,
         Topic::DeleteRecords { name, partition, before, connect } => {
             let admin = connect::connect(&connect).await?.admin();
             let start = admin.delete_records(&name, partition, Some(before)).await?;

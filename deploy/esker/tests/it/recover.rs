@@ -72,7 +72,7 @@ fn run(args: &[&str]) -> Output {
     let mut command = Command::new(ESKER);
     // Of the S3 server in this process, which takes any.
     command.env("AWS_ACCESS_KEY_ID", "k").env("AWS_SECRET_ACCESS_KEY", "k");
-    command.arg("recover").args(args).output().expect("starts")
+    command.args(["recover", "--probe-timeout", "0s"]).args(args).output().expect("starts")
 }
 
 fn recover(args: &[&str]) -> Value {

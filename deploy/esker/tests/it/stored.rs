@@ -102,7 +102,17 @@ async fn buckets_of_earlier_releases_are_enough_to_begin_again() {
         let old = folder.path().join("old");
         std::fs::rename(folder.path().join("data"), &old).expect("renamed");
         let (url, data) = (format!("file://{}/objects", old.display()), folder.path().join("data"));
-        let args = ["recover", "--json", "--give-up-bookies", "--from", &url, "--data", &data.to_string_lossy()];
+        let args = [
+            "recover",
+            "--probe-timeout",
+            "0s",
+            "--json",
+            "--give-up-bookies",
+            "--from",
+            &url,
+            "--data",
+            &data.to_string_lossy(),
+        ];
         let report = documents(&ok(Command::new(ESKER).args(args).output().expect("starts"), &args)).remove(0);
         let broker = Standalone::open(folder, &["--object-store", &url]).await;
         let users = documents(&broker.ok(&["user", "list", "--json"]));

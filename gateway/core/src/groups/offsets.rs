@@ -117,18 +117,20 @@ impl Offsets {
             id: value.map_or(PartitionId(0), OffsetValue::partition),
             unstable: false,
         };
-        let is_live = |value: &OffsetValue| !topics.is_gone(value.partition());
+        let is_live = |topic: &str, value: &OffsetValue| {
+            !topics.is_gone(value.partition()) && !topics.is_hidden(topic, value.partition())
+        };
         match partitions {
             Some(wanted) => wanted
                 .iter()
                 .map(|(topic, partition)| {
                     let held = self.topics.get(topic).and_then(|topic| topic.get(partition));
-                    fetched(topic, *partition, held.filter(|value| is_live(value)))
+                    fetched(topic, *partition, held.filter(|value| is_live(topic, value)))
                 })
                 .collect(),
             None => self
                 .each()
-                .filter(|(.., value)| is_live(value))
+                .filter(|(topic, _, value)| is_live(topic, value))
                 .map(|(topic, partition, value)| fetched(topic, partition, Some(value)))
                 .collect(),
         }

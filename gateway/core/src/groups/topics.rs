@@ -20,6 +20,11 @@ pub trait Topics {
     fn partition(&self, topic: &str, index: i32) -> Option<PartitionId>;
     /// Whether the partition was there and is no more. False for one that is younger than our copy of the metadata.
     fn is_gone(&self, partition: PartitionId) -> bool;
+    /// Whether the partition exists, but not under this topic name: its topic is deleted, or was undeleted under another name.
+    /// Its offsets are kept and not returned.
+    fn is_hidden(&self, _topic: &str, _partition: PartitionId) -> bool {
+        false
+    }
     /// About when the partition was first written to, milliseconds since the epoch. None: never, or nobody knows any more.
     fn first_written(&self, partition: PartitionId) -> Option<i64>;
     /// Calls `f` with every topic that is not internal, in the order of names.

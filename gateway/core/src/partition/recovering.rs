@@ -140,7 +140,7 @@ impl<R: Rules> Recovering<R> {
                     Some(closing.producers.take().map_or_else(|| read_tail(now, common, None), Step::ready))
                 }
             },
-            Step::Reading(reading) if !reading.is_tail_of(record) => restart(),
+            Step::Reading(reading) if !reading.is_tail_of(record) || common.closed_tail().is_none() => restart(),
             _ => None,
         };
         self.go_on(next);

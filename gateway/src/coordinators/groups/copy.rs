@@ -33,7 +33,7 @@ impl Groups {
         let interval = self.shared.gateway.config.groups.copy_interval.0;
         // What this gateway copied last of each partition. Under another epoch somebody else may have copied since.
         let mut copied = HashMap::new();
-        while !interval.is_zero() {
+        while !interval.is_zero() && !bucket.store.is_read_only() {
             tokio::time::sleep(interval).await;
             let mut told = false;
             for partition in TOPIC.partitions(&self.shared.gateway) {
@@ -120,7 +120,8 @@ impl Groups {
 pub async fn take_over(gateway: &Gateway, partition: PartitionId, coordinator: &mut Coordinator) -> Result<(), Error> {
     let mut copied = Vec::new();
     if let Some(bucket) = &gateway.storage.bucket {
-        for name in copies(bucket, partition).await? {
+        let abandoned = bucket.store.abandoned_incarnations().await?;
+        for name in copies(bucket, partition).await?.into_iter().filter(|name| !abandoned.contains(&name.incarnation)) {
             match read(&bucket.store, &name).await {
                 Ok(offsets) => {
                     copied = offsets;

@@ -44,7 +44,7 @@ impl Topics for ViewTopics {
     }
 
     fn name(&self, id: TopicId) -> Option<String> {
-        self.0.read(|state| state.topic(id).map(|topic| topic.name.clone()))
+        self.0.read(|state| state.live_topic(id).map(|topic| topic.name.clone()))
     }
 
     fn partition(&self, topic: &str, index: i32) -> Option<PartitionId> {
@@ -59,6 +59,10 @@ impl Topics for ViewTopics {
             let given_out = state.cluster().is_some_and(|cluster| partition.0 < cluster.next_partition);
             given_out && state.partition(partition).is_none()
         })
+    }
+
+    fn is_hidden(&self, topic: &str, partition: PartitionId) -> bool {
+        self.0.read(|state| state.is_hidden(topic, partition))
     }
 
     fn first_written(&self, partition: PartitionId) -> Option<i64> {

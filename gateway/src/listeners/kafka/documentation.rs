@@ -45,7 +45,7 @@ const FILE: &str = "Stands in the gateway's configuration file.";
 const BIRTH: &str = "Was chosen when the cluster was made.";
 
 /// In the order of names.
-const ALL: [(&str, Type, &str); 69] = [
+const ALL: [(&str, Type, &str); 71] = [
     ("auto.create.topics.enable", Boolean, BIRTH),
     ("background.threads", Int, THREADS),
     ("cleanup.policy", List, CLEANED),
@@ -59,7 +59,13 @@ const ALL: [(&str, Type, &str); 69] = [
     ("default.replication.factor", Int, BIRTH),
     ("delete.retention.ms", Long, TOMBSTONES),
     ("esker.ack.quorum", Int, "Bookies on whose disks a record must be before it is acknowledged."),
+    ("esker.deletion.protection", Boolean, "If true, requests to delete the topic are rejected."),
     ("esker.offload", Boolean, "Whether closed segments go to the cluster's bucket, if it has one."),
+    (
+        "esker.topic.undelete.ms",
+        Long,
+        "How long a deleted topic can be undeleted, in milliseconds. 0 purges it at once.",
+    ),
     ("esker.write.quorum", Int, "Copies of each record."),
     ("fetch.max.bytes", Int, FILE),
     ("file.delete.delay.ms", Long, NO_FILES),

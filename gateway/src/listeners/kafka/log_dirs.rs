@@ -35,7 +35,7 @@ pub fn describe(session: &Session, request: describe_log_dirs::Request) -> descr
             .filter_map(|id| state.partition(*id))
             .filter_map(|record| {
                 let index = i32::try_from(record.index).unwrap_or(i32::MAX);
-                Some((state.topic(record.topic)?.name.as_str(), index, &**record))
+                Some((state.live_topic(record.topic)?.name.as_str(), index, &**record))
             })
             .filter(|(name, index, _)| wanted.as_ref().is_none_or(|all| all.contains(&((*name).to_owned(), *index))))
             .collect();

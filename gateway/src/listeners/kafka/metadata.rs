@@ -76,7 +76,7 @@ pub async fn answer(session: &Session, call: &Call, request: metadata::Request) 
                         topic_id: *id,
                         ..Default::default()
                     };
-                    match state.topic(TopicId(id.0)) {
+                    match state.live_topic(TopicId(id.0)) {
                         Some(topic) => show(topic)
                             .unwrap_or(metadata::Topic { error_code: code::TOPIC_AUTHORIZATION_FAILED, ..unknown }),
                         None => unknown,

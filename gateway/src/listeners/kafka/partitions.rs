@@ -41,7 +41,8 @@ pub fn named<'a>(session: &Session, name: &'a str, id: Uuid) -> Result<Cow<'a, s
     if id.is_nil() {
         return Ok(Cow::Borrowed(name));
     }
-    let found = session.gateway().cluster.view.read(|state| state.topic(TopicId(id.0)).map(|topic| topic.name.clone()));
+    let found =
+        session.gateway().cluster.view.read(|state| state.live_topic(TopicId(id.0)).map(|topic| topic.name.clone()));
     found.map(Cow::Owned).ok_or_else(|| ErrorInfo::new(ErrorCode::UnknownTopicId, "there is no topic with this id"))
 }
 

@@ -86,7 +86,7 @@ fn failed(name: String, error: &ErrorInfo) -> create_topics::Topic {
 fn created(session: &Session, name: String, id: TopicId) -> create_topics::Topic {
     let may_describe = may_describe_topic(session.caller(), &name);
     session.gateway().cluster.view.read(|state| {
-        let Some(topic) = state.topic(id) else {
+        let Some(topic) = state.live_topic(id) else {
             return create_topics::Topic { name, configs: Some(Vec::new()), ..Default::default() };
         };
         if !may_describe {

@@ -15,7 +15,7 @@ use super::connection::Client;
 use super::frames::{FrameReader, FrameWriter, StreamError};
 use crate::admin::{
     Caller, about, bill, bucket, cluster, declare_lost, force_close, locate, metadata, moves, nodes, partitions,
-    quorum, segments, usage,
+    quorum, segments, trash, usage,
 };
 
 /// Answers one after the other, until the client is done.
@@ -58,6 +58,9 @@ async fn answer(caller: Caller<'_>, client_id: &str, frame: &Frame) -> Option<Fr
         opcode::client::CALL_CREATE_TOPIC => call!(topics::create, client_id, false),
         opcode::client::CALL_VALIDATE_CREATE_TOPIC => call!(topics::create, client_id, true),
         opcode::client::CALL_DELETE_TOPIC => call!(topics::delete, client_id),
+        opcode::client::CALL_LIST_DELETED_TOPICS => call!(trash::list),
+        opcode::client::CALL_UNDELETE_TOPIC => call!(trash::undelete, client_id),
+        opcode::client::CALL_PURGE_TOPIC => call!(trash::purge),
         opcode::client::CALL_ALTER_TOPIC => call!(topics::alter, client_id, false),
         opcode::client::CALL_VALIDATE_ALTER_TOPIC => call!(topics::alter, client_id, true),
         opcode::client::CALL_DELETE_RECORDS => call!(partitions::delete_records),
@@ -84,6 +87,7 @@ async fn answer(caller: Caller<'_>, client_id: &str, frame: &Frame) -> Option<Fr
         opcode::client::CALL_PLAN_FORCE_CLOSE => call!(force_close::plan),
         opcode::client::CALL_DECLARE_LOST => call!(declare_lost::declare_lost),
         opcode::client::CALL_SWEEP_BUCKET => call!(bucket::sweep),
+        opcode::client::CALL_RECLAIM_BUCKET => call!(bucket::reclaim),
         opcode::client::CALL_LOCATE => call!(locate::locate),
         opcode::client::CALL_LIST_GROUPS => call!(groups::list),
         opcode::client::CALL_DESCRIBE_GROUP => call!(groups::describe),

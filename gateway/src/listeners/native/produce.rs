@@ -134,7 +134,7 @@ async fn take_batches(
 
 async fn until_gone(news: &mut watch::Receiver<News>) {
     // An error means the same: the handle is gone.
-    drop(news.wait_for(|news| news.gone).await);
+    drop(news.wait_for(|news| news.gone || news.deleted).await);
 }
 
 /// Checks a batch and hands it to its shard. None: the gateway is stopping.

@@ -155,7 +155,7 @@ impl Reading {
             self.standing.check().map_err(Stop::Error)?;
             let news = *self.news.borrow_and_update();
             let news = News { high_watermark: self.isolation.end(&news), ..news };
-            if news.gone {
+            if news.gone || news.deleted {
                 return Err(Stop::Error(self.gateway.cluster.not_owner(self.handle.id, ErrorCode::Moved)));
             }
             if self.offset < news.log_start {

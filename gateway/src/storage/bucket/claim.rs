@@ -11,6 +11,9 @@ impl Bucket {
     pub(crate) async fn ours(&self, incarnation: u8, by: BootId) -> Result<(), String> {
         let mine = Claim { cluster: self.cluster, incarnation, by };
         let place = || self.store.location().describe();
+        if self.store.is_read_only() {
+            return Err(format!("this cluster was restored with --read-only and cannot change {}", place()));
+        }
         match self.store.claim(&mine).await {
             Ok(Standing::Ours) => Ok(()),
             Ok(Standing::Foreign(other)) => Err(format!(
@@ -18,7 +21,8 @@ impl Bucket {
                 place()
             )),
             Ok(Standing::Superseded(newer)) => Err(format!(
-                "this cluster was rebuilt from {} as incarnation {newer}: stop this one, which is incarnation {incarnation}",
+                "incarnation {newer} of this cluster has claimed {}: stop this one, which is incarnation {incarnation}, or \
+                 run `esker cluster reclaim-bucket`",
                 place()
             )),
             Ok(Standing::Unclaimed) => Err(format!("{} could not be claimed", place())),

@@ -68,8 +68,9 @@ pub struct Findings {
 
 impl Findings {
     /// Whether a consumer's failed read is final. Otherwise the consumer retries.
-    pub fn confirms(&self, finding: &Unreadable) -> bool {
-        if finding.is_missing || self.found.lock().values().any(|known| known == finding) {
+    /// `is_read_only`: the source cluster can have replaced a missing object, which this one learns within seconds.
+    pub fn confirms(&self, finding: &Unreadable, is_read_only: bool) -> bool {
+        if (finding.is_missing && !is_read_only) || self.found.lock().values().any(|known| known == finding) {
             return true;
         }
         let mut suspects = self.suspects.lock();

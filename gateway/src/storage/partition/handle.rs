@@ -54,6 +54,8 @@ pub struct News {
     pub log_start: Offset,
     /// The partition is no longer ours; the handle will never change again.
     pub gone: bool,
+    /// The topic is deleted and in its grace period: the streams of clients end. An undelete clears it.
+    pub deleted: bool,
 }
 
 impl Handle {
@@ -66,6 +68,7 @@ impl Handle {
             has_aborted: false,
             log_start: 0,
             gone: false,
+            deleted: false,
         };
         Self {
             id,
@@ -96,6 +99,7 @@ impl Handle {
             has_aborted: true,
             log_start,
             gone: false,
+            deleted: false,
         };
         Self { closed_only: true, news: watch::Sender::new(news), ..Self::new(id, topic, 0) }
     }
@@ -112,6 +116,7 @@ impl Handle {
     /// Called by the owning shard only.
     pub fn set_rules(&self, rules: BatchRules) {
         *self.rules.write() = rules;
+        self.publish(|news| news.deleted = rules.deleted);
     }
 
     pub fn news(&self) -> News {

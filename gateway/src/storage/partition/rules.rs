@@ -13,4 +13,6 @@ pub struct BatchRules {
     pub compression: Option<Compression>,
     /// Each record needs a key (`cleanup.policy=compact`).
     pub keyed: bool,
+    /// The topic is deleted and in its grace period.
+    pub deleted: bool,
 }

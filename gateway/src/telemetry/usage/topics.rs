@@ -66,7 +66,7 @@ impl Topics {
         self.count(now);
         if self.ledger.look(now) {
             for series in [&mut self.appended, &mut self.read, &mut self.found] {
-                self.view.read(|state| series.keep(|id| state.topic(*id).is_some()));
+                self.view.read(|state| series.keep(|id| state.live_topic(*id).is_some()));
             }
         }
     }
@@ -81,7 +81,7 @@ impl Topics {
 
     pub fn encode(&mut self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         self.count(Instant::now());
-        let name = |id: &TopicId| self.view.read(|state| Some(state.topic(*id)?.name.clone()));
+        let name = |id: &TopicId| self.view.read(|state| Some(state.live_topic(*id)?.name.clone()));
         self.appended.encode(encoder, &APPENDED, name)?;
         self.read.encode(encoder, &READ, name)?;
         self.found.encode(encoder, &FOUND, name)

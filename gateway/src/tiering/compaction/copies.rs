@@ -148,7 +148,7 @@ impl Copies {
     ) -> Option<(Arc<PartitionRecord>, Compaction, History)> {
         let (info, wants) = self.compactor.gateway.cluster.view.read(|state| {
             let info = state.partition_info(id)?;
-            let wants = state.topic(info.record.topic)?.settings.compaction()?;
+            let wants = state.live_topic(info.record.topic)?.settings.compaction()?;
             Some((info, wants))
         })?;
         if !is_ours(&info.record, session) || info.record.epoch != epoch || History::has_objects(&info.record) {

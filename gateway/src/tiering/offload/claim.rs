@@ -6,7 +6,11 @@ use super::{Bucket, RETRY_MIN};
 use crate::gateway::Gateway;
 
 /// Returns when the bucket is known to be this cluster's, at this incarnation. Until then nothing may be written.
+/// A read-only cluster claims nothing.
 pub(super) async fn claimed(gateway: &Gateway, bucket: &Bucket) {
+    if bucket.store.is_read_only() {
+        return tracing::info!(bucket = bucket.store.location().describe(), "read-only: new segments stay on bookies");
+    }
     let mut pause = Backoff::new(RETRY_MIN, gateway.config.objects.retry_max.0.max(Duration::from_millis(1)));
     let mut told = None;
     loop {

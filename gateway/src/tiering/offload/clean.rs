@@ -44,7 +44,7 @@ impl Work {
             Ok(Some(Event::Clean { ver: root.ver, until }))
         };
         let wants = self.gateway.cluster.view.read(|state| {
-            let topic = state.topic(info.record.topic)?;
+            let topic = state.live_topic(info.record.topic)?;
             Some((topic.settings.compaction()?, state.effective(topic).offload))
         });
         let Some((wants, is_offloaded)) = wants.filter(|_| History::has_objects(&info.record)) else {

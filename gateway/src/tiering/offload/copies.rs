@@ -28,15 +28,8 @@ impl Copies {
     pub async fn follow(self, bucket: Bucket, incarnation: u8, grace: Duration, cancel: CancellationToken) {
         let look = async {
             loop {
-                match bucket.store.backups().await {
-                    Ok(names) => {
-                        let newest = names.first().map(|newest| match newest.incarnation == incarnation {
-                            true => newest.revision,
-                            // A life that has left none yet begins again at the last one of another.
-                            false => 0,
-                        });
-                        self.revision.store(newest.unwrap_or(NONE), Ordering::Relaxed);
-                    }
+                match bucket.store.backed_up_revision(incarnation).await {
+                    Ok(newest) => self.revision.store(newest.unwrap_or(NONE), Ordering::Relaxed),
                     Err(error) => tracing::debug!(%error, "copies of the metadata can't be listed"),
                 }
                 tokio::time::sleep((grace / 4).clamp(LOOK.0, LOOK.1)).await;

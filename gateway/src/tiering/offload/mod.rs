@@ -31,6 +31,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+pub(super) use sweep::is_chosen;
 pub use sweep::{Swept, sweep_page};
 
 use crate::admission::throttle;
@@ -282,7 +283,11 @@ impl Driver {
         if std::mem::replace(&mut progress.compaction_inputs, inputs) != inputs {
             tier.recheck_compaction();
         }
-        match tier.next(gateway.cluster.ages.now(), &info, &policy) {
+        let step = match self.work.bucket.store.is_read_only() {
+            true => tier.next_read_only(gateway.cluster.ages.now(), &info, &policy),
+            false => tier.next(gateway.cluster.ages.now(), &info, &policy),
+        };
+        match step {
             Some(step) => {
                 progress.idle_with = None;
                 Some(Due { partition: id, tier, info, step, is_compacted: policy.compacted })

@@ -39,7 +39,8 @@ pub(super) fn of(
     let settings = state.effective(topic);
     let ms = |interval: Interval| i64::try_from(interval.0.as_millis()).unwrap_or(i64::MAX);
     let bounded = |value: i64| (value >= 0).then_some(value);
-    let compacted = settings.cleanup_policy != CleanupPolicy::Delete && cluster_compacts(state);
+    let compacted =
+        settings.cleanup_policy != CleanupPolicy::Delete && cluster_compacts(state) && topic.trashed.is_none();
     let policy = Policy {
         // Esker's own logs are short and read whole at every take-over: bookies keep them.
         offload: settings.offload && !topic.internal,

@@ -10,8 +10,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use esker_cache::{Class, For};
 use esker_cache_core::manifest::{Need, Page, PageRef};
 use esker_cache_core::object::{Directory, Identity};
-use esker_cache_core::steps::{Candidate, Verdict, candidate, doomed, parse, verdict};
-use esker_metadata_core::{Answer, PartitionQuery, Query};
+use esker_cache_core::steps::{
+    Candidate, Verdict, awaits_backup, candidate, doomed, parse, purge_awaits_backup, verdict,
+};
+use esker_metadata_core::{Answer, PartitionQuery, Query, State};
 use esker_types::backoff;
 use esker_types::{AllRules, PageKey, PartitionId, WallMs};
 use futures_util::stream::{self, StreamExt};
@@ -51,12 +53,12 @@ pub struct Swept {
 /// Sweeps until `cancel`. The bucket is known to be ours.
 pub(super) async fn run(gateway: Arc<Gateway>, bucket: Bucket, cancel: CancellationToken) {
     let (interval, retry) = (gateway.config.objects.sweep_interval.0, gateway.config.objects.retry_max.0);
-    if interval.is_zero() {
+    if interval.is_zero() || bucket.store.is_read_only() {
         return;
     }
     let mut pace = Pace::new(interval, retry, Instant::now());
     // Deletions before this are left to the sweep of the whole bucket.
-    let mut deleted_upto = gateway.cluster.view.read(esker_metadata_core::State::wall);
+    let mut deleted_upto = gateway.cluster.view.read(State::wall);
     while cancel.run_until_cancelled(tokio::time::sleep(LOOK.min(interval))).await.is_some() {
         let began = Instant::now();
         if !is_chosen(&gateway) || !pace.may_ask(began) {
@@ -116,9 +118,9 @@ impl Pace {
 }
 
 /// The live gateway with the lowest id.
-fn is_chosen(gateway: &Gateway) -> bool {
+pub(crate) fn is_chosen(gateway: &Gateway) -> bool {
     let session = gateway.cluster.session();
-    let first = |state: &esker_metadata_core::State| {
+    let first = |state: &State| {
         let mut live = state.gateways().filter(|g| g.session.is_some_and(|session| state.session(session).is_some()));
         live.next().and_then(|gateway| gateway.session)
     };
@@ -140,10 +142,17 @@ async fn sweep_deleted(gateway: &Gateway, bucket: &Bucket, from: WallMs) -> Resu
     let (upto, due) = gateway.cluster.view.read(|state| {
         let upto = WallMs(state.wall().0.saturating_sub(grace));
         let due = state.deleted_partitions().filter(|row| row.deleted > from && row.deleted <= upto);
-        (upto, due.map(|row| row.id).collect::<Vec<PartitionId>>())
+        (upto, due.cloned().collect::<Vec<_>>())
     });
     let newest = gateway.cluster.incarnation();
-    for id in due {
+    if !due.is_empty() {
+        let backed_up = backed_up(gateway, bucket).await?;
+        let awaits = |state: &State| due.iter().any(|row| purge_awaits_backup::<AllRules>(row, state, backed_up));
+        if gateway.cluster.view.read(awaits) {
+            return Ok(from);
+        }
+    }
+    for id in due.iter().map(|row| row.id) {
         for incarnation in 0..=newest {
             let swept = sweep_folder(gateway, bucket, &format!("{incarnation}/{id}")).await?;
             if swept.leaked > 0 {
@@ -152,6 +161,10 @@ async fn sweep_deleted(gateway: &Gateway, bucket: &Bucket, from: WallMs) -> Resu
         }
     }
     Ok(upto.max(from))
+}
+
+async fn backed_up(gateway: &Gateway, bucket: &Bucket) -> Result<Option<u64>, String> {
+    bucket.store.backed_up_revision(gateway.cluster.incarnation()).await.map_err(|error| error.to_string())
 }
 
 async fn sweep_folder(gateway: &Gateway, bucket: &Bucket, folder: &str) -> Result<Swept, String> {
@@ -191,9 +204,14 @@ pub async fn sweep_page(
     up_to_date(gateway, first.partition()).await?;
     let mut pages = AtHand::default();
     let mut leaks = Vec::new();
+    let backed_up = backed_up(gateway, bucket).await?;
+    let is_needed = |key: &str| {
+        parse(key)
+            .is_some_and(|found| gateway.cluster.view.read(|state| awaits_backup::<AllRules>(&found, state, backed_up)))
+    };
     for object in listed {
         let age = u64::try_from(object.age(now).as_millis()).unwrap_or(u64::MAX);
-        if pages.leaked(gateway, bucket, &object.key, age).await? {
+        if pages.leaked(gateway, bucket, &object.key, age).await? && !is_needed(&object.key) {
             swept.leaked += 1;
             swept.leaked_bytes += object.bytes;
             leaks.push(object.key);

@@ -5,9 +5,10 @@ use esker_kafka::*;
 use esker_metadata_core::rights::{
     Acl, AclFilter, CLUSTER_NAME, Operation, Pattern, Permission as Allow, ResourceKind,
 };
+use esker_metadata_core::trash::TrashTopic;
 use esker_metadata_core::{Command, CreateAcl, DeleteAcls};
-use esker_types::Quorum;
 use esker_types::units::Interval;
+use esker_types::{Quorum, TopicId};
 use esker_wire::batch::Compression;
 
 use super::kafka::{self, error_of};
@@ -23,6 +24,8 @@ pub const GATEWAY: &str = "gateway-1";
 pub enum Setup {
     Nothing,
     Topic,
+    /// The topic is deleted and in its grace period.
+    Deleted,
     /// The group has a committed offset and no members.
     Offsets,
     ClassicMember,
@@ -120,6 +123,10 @@ impl Cluster {
             .await;
         match setup {
             Setup::Nothing | Setup::Topic => {}
+            Setup::Deleted => {
+                let applied = self.world.store.apply(vec![TrashTopic { topic: TopicId(f.topic_id.0) }.into()]);
+                within(self.world.gateways[GATEWAY].view.reached(applied.revision)).await;
+            }
             Setup::Offsets => _ = self.must(8, kafka_groups::commit(&f)).await,
             Setup::ClassicMember => {
                 let Response::JoinGroup(joined) = self.must(3, kafka_groups::join(&f)).await else {

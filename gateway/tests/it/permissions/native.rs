@@ -85,7 +85,7 @@ fn usage(by: UsageBy) -> Frame {
 }
 
 fn topic_rows() -> Vec<Row<Frame>> {
-    use Setup::{Nothing, Topic, Transaction};
+    use Setup::{Deleted, Nothing, Topic, Transaction};
     vec![
         row("Write:Topic", Topic, |f| call(op::PRODUCE_OPEN, new!(ProduceOpen; partition: partition(f)))),
         row("Write:TransactionalId Write:Topic", Transaction, |f| {
@@ -112,6 +112,21 @@ fn topic_rows() -> Vec<Row<Frame>> {
             call(op::CALL_VALIDATE_CREATE_TOPIC, new!(CreateTopic; name: f.topic()))
         }),
         row("Delete:Topic|Delete:Cluster", Topic, |f| call(op::CALL_DELETE_TOPIC, new!(DeleteTopic; name: f.topic()))),
+        row("Describe:Topic|Delete:Cluster", Deleted, |_| {
+            call(op::CALL_LIST_DELETED_TOPICS, ListDeletedTopics::default())
+        })
+        .shows(Fixture::topic),
+        row(
+            "Delete:Topic Create:Topic|Delete:Cluster Create:Topic|Delete:Topic Create:Cluster|Delete:Cluster Create:Cluster",
+            Deleted,
+            |f| call(op::CALL_UNDELETE_TOPIC, UndeleteTopic::new(f.topic(), Vec::new(), String::new())),
+        ),
+        row("Delete:Topic Read:Topic Create:Cluster|Delete:Cluster Read:Topic Create:Cluster", Deleted, |f| {
+            call(op::CALL_UNDELETE_TOPIC, UndeleteTopic::new(f.topic(), Vec::new(), format!("restored-{}", f.topic())))
+        }),
+        row("Delete:Topic|Delete:Cluster", Deleted, |f| {
+            call(op::CALL_PURGE_TOPIC, PurgeTopic::new(f.topic(), Vec::new()))
+        }),
         row("Alter:Topic", Topic, |f| call(op::CALL_ALTER_TOPIC, alter(f, 2, &[]))),
         row("AlterConfigs:Topic", Topic, |f| call(op::CALL_ALTER_TOPIC, alter(f, 0, &["retention.ms"]))),
         row("Alter:Topic AlterConfigs:Topic", Topic, |f| call(op::CALL_ALTER_TOPIC, alter(f, 2, &["retention.ms"]))),
@@ -211,6 +226,8 @@ fn cluster_rows() -> Vec<Row<Frame>> {
         })
         .fails_with(Precondition),
         row("Alter:Cluster", Nothing, |_| call(op::CALL_DECLARE_LOST, DeclareLost::default()))
+            .fails_with(InvalidRequest),
+        row("Alter:Cluster", Nothing, |_| call(op::CALL_RECLAIM_BUCKET, ReclaimBucket::default()))
             .fails_with(InvalidRequest),
         row("Alter:Cluster", Nothing, |_| call(op::CALL_SWEEP_BUCKET, SweepBucket::default()))
             .fails_with(InvalidRequest),

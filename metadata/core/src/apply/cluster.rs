@@ -41,7 +41,10 @@ impl Tx<'_> {
             let reason = format!("version {version} is unknown to the metadata nodes: upgrade them first");
             return Err(Reject::new(ErrorCode::NewerVersion, reason));
         }
-        let born = ClusterRecord::born(c.id, version, c.quorum, c.auto_create_topics, c.default_partitions);
+        let mut born = ClusterRecord::born(c.id, version, c.quorum, c.auto_create_topics, c.default_partitions);
+        if version >= crate::trash::UNDELETE_VERSION {
+            born.undelete_ms_default = crate::trash::UNDELETE_MS_DEFAULT;
+        }
         self.put(Arc::new(born));
         Ok(Reply::DONE)
     }

@@ -11,10 +11,12 @@ mod node;
 mod objects;
 mod ownership;
 mod quota;
+mod read_only;
 mod restore;
 mod rewrite;
 mod rights;
 mod topic;
+mod trash;
 
 use std::sync::Arc;
 
@@ -96,6 +98,10 @@ impl Tx<'_> {
             Command::AlterTopic(c) => self.alter_topic(c),
             Command::AddPartitions(c) => self.add_partitions(c),
             Command::DeleteTopic(c) => self.delete_topic(c),
+            Command::TrashTopic(c) => self.trash_topic(c),
+            Command::UndeleteTopic(c) => self.undelete_topic(c),
+            Command::PurgeTopic(c) => self.purge_topic::<R>(c),
+            Command::FollowSource(c) => self.follow_source(c),
             Command::AlterGroup(c) => self.alter_group(c),
             Command::AlterBroker(c) => self.alter_broker(c),
             Command::RegisterGateway(c) => self.register_gateway(c),
@@ -152,6 +158,9 @@ impl Tx<'_> {
 
     /// The same for settings, those that are new since.
     fn knows(&self, settings: &[Setting], is_new: fn(&str) -> bool) -> Result<(), Reject> {
+        if let Some(setting) = settings.iter().find(|setting| crate::trash::is_setting(&setting.name)) {
+            self.since(crate::trash::UNDELETE_VERSION, &format!("{} needs", setting.name))?;
+        }
         let new = settings.iter().find(|setting| is_new(&setting.name));
         new.map_or(Ok(()), |setting| self.since(settings::KEPT_SINCE, &format!("{} needs", setting.name)))
     }

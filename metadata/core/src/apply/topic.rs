@@ -13,6 +13,7 @@ use crate::records::{
 };
 use crate::reply::{CommandResult, Reject, Reply, TopicReply};
 use crate::settings;
+use crate::trash::{PROTECTION, UNDELETE_VERSION};
 
 impl Tx<'_> {
     pub(super) fn create_topic(&mut self, c: &CreateTopic) -> CommandResult {
@@ -28,7 +29,7 @@ impl Tx<'_> {
             }
             return Err(Reject::new(ErrorCode::TopicExists, format!("topic {:?} exists", c.name)));
         }
-        if self.state.topic_was_deleted(c.id) {
+        if self.state.topic_was_deleted(c.id) || self.state.is_trashed(c.id) {
             return Err(Reject::new(ErrorCode::TopicDeleted, format!("topic {} was deleted", c.id)));
         }
         if self.state.topic(c.id).is_some() {
@@ -46,7 +47,8 @@ impl Tx<'_> {
             return Ok(Reply::Topic(TopicReply { topic: c.id, partitions: Vec::new() }));
         }
         let partitions = self.make_partitions(c.id, 0, count)?;
-        let topic = TopicRecord { id: c.id, name: c.name.clone(), partitions, settings, internal: c.internal };
+        let topic =
+            TopicRecord { id: c.id, name: c.name.clone(), partitions, settings, internal: c.internal, trashed: None };
         let answer = reply(&topic);
         self.put(Arc::new(topic));
         Ok(answer)
@@ -103,15 +105,28 @@ impl Tx<'_> {
         if self.state.topic_was_deleted(c.topic) {
             return Ok(Reply::DONE);
         }
-        let topic = self.topic(c.topic)?;
+        let topic = self.deletable(c.topic)?;
+        self.remove_topic(&topic);
+        Ok(Reply::DONE)
+    }
+
+    pub(super) fn deletable(&self, id: TopicId) -> Result<TopicRecord, Reject> {
+        let topic = self.topic(id)?;
         if topic.internal {
             return Err(Reject::new(ErrorCode::NotAuthorized, format!("{:?} belongs to the cluster", topic.name)));
         }
-        self.put(crate::Change::TopicGone(TopicKey { id: topic.id }));
-        for id in topic.partitions {
-            self.delete_partition(topic.id, id);
+        if topic.settings.deletion_protection == Some(true) {
+            let reason = format!("topic {:?} is protected from deletion: set {PROTECTION}=false first", topic.name);
+            return Err(Reject::new(ErrorCode::PolicyViolation, reason));
         }
-        Ok(Reply::DONE)
+        Ok(topic)
+    }
+
+    pub(super) fn remove_topic(&mut self, topic: &TopicRecord) {
+        self.put(crate::Change::TopicGone(TopicKey { id: topic.id }));
+        for id in &topic.partitions {
+            self.delete_partition(topic.id, *id);
+        }
     }
 
     /// From here on bookies may forget the partition, its fences included (I8).
@@ -125,7 +140,10 @@ impl Tx<'_> {
         intents.into_iter().for_each(|key| self.put(crate::Change::IntentGone(key)));
         segments.into_iter().for_each(|key| self.put(crate::Change::SegmentGone(key)));
         self.put(crate::Change::PartitionGone(PartitionKey { id }));
-        self.put(Arc::new(DeletedPartition { id, topic, deleted: self.state.wall() }));
+        let cluster = self.cluster();
+        let (incarnation, revision) =
+            if cluster.version >= UNDELETE_VERSION { (cluster.incarnation, self.state.revision()) } else { (0, 0) };
+        self.put(Arc::new(DeletedPartition { id, topic, deleted: self.state.wall(), incarnation, revision }));
     }
 
     fn make_partitions(&mut self, topic: TopicId, from: u32, to: u32) -> Result<Vec<PartitionId>, Reject> {
@@ -158,7 +176,7 @@ impl Tx<'_> {
     }
 
     fn topic(&self, id: TopicId) -> Result<TopicRecord, Reject> {
-        match self.state.topic(id) {
+        match self.state.live_topic(id) {
             Some(topic) => Ok(TopicRecord::clone(topic)),
             None => Err(Reject::new(ErrorCode::UnknownTopicId, format!("there is no topic {id}"))),
         }
@@ -211,7 +229,7 @@ fn remembered(mut settings: TopicSettings, cluster: &ClusterRecord) -> TopicSett
     settings
 }
 
-fn reply(topic: &TopicRecord) -> Reply {
+pub(super) fn reply(topic: &TopicRecord) -> Reply {
     Reply::Topic(TopicReply { topic: topic.id, partitions: topic.partitions.clone() })
 }
 
@@ -235,7 +253,7 @@ pub fn is_reserved(name: &str) -> bool {
 
 impl Tx<'_> {
     /// Kafka's rule for topic names.
-    fn check_name(&self, name: &str, internal: bool) -> Result<(), Reject> {
+    pub(super) fn check_name(&self, name: &str, internal: bool) -> Result<(), Reject> {
         let shown: String = name.chars().take(64).collect();
         let refuse = |why: &str| Err(Reject::new(ErrorCode::InvalidTopicName, format!("topic name {shown:?} {why}")));
         if name.is_empty() || name == "." || name == ".." {

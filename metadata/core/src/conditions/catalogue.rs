@@ -10,6 +10,7 @@ pub enum Code {
     NoOwner,
     LastCopy,
     ObjectUnreadable,
+    Superseded,
     DiskFull,
     Throttling,
     Certificate,
@@ -50,7 +51,7 @@ const fn secs(n: u64) -> Duration {
 const MINUTE: u64 = 60;
 
 /// In the order of [`Code`].
-const CATALOGUE: [Entry; 18] = [
+const CATALOGUE: [Entry; 19] = [
     Entry {
         code: Code::WritesBlocked,
         name: "writes-blocked",
@@ -100,6 +101,16 @@ const CATALOGUE: [Entry; 18] = [
         title: "OBJECT MISSING OR CORRUPT",
         harm: "consumers fail at its offsets, unless bookies still have the records",
         next: "Restore the object in the bucket, or run `esker bucket declare-lost`",
+        begins_after: secs(0),
+        ends_after: secs(0),
+    },
+    Entry {
+        code: Code::Superseded,
+        name: "superseded",
+        severity: Page,
+        title: "BUCKET CLAIMED BY A RESTORED CLUSTER",
+        harm: "this cluster writes no backups, and the restored one can delete its history",
+        next: "Stop the cluster that should not run; to keep this one, run `esker cluster reclaim-bucket`",
         begins_after: secs(0),
         ends_after: secs(0),
     },

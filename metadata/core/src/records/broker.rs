@@ -26,6 +26,8 @@ crate::messages! {
         9 message_max_bytes: Option<u32> = [uint32, optional],
         10 timestamp_type: Chosen<TimestampType> = [uint32, optional],
         11 compression_type: Chosen<CompressionType> = [uint32, optional],
+        /// Grace period of deleted topics, milliseconds.
+        50 undelete_ms: Option<i64> = [int64, optional],
     }
 
     /// A setting that Kafka's tools may set and that changes nothing here.
@@ -58,6 +60,7 @@ impl TopicDefaults {
         message_max_bytes: None,
         timestamp_type: Chosen(None),
         compression_type: Chosen(None),
+        undelete_ms: None,
     };
 }
 

@@ -19,6 +19,16 @@ crate::messages! {
         /// Gateways and bookies draw from counters of their own, both from 1.
         10 next_gateway: u64 = [uint64],
         11 next_bookie: u64 = [uint64],
+        /// Grace period of deleted topics in milliseconds, unless `esker.topic.undelete.ms` is set. 0 in upgraded clusters.
+        50 undelete_ms_default: i64 = [int64],
+        /// Set by `esker recover --read-only`, and never cleared.
+        51 read_only: Option<ReadOnly> = [message, optional],
+    }
+
+    /// The cluster reads the bucket of another one, its source, and writes nothing there (R58).
+    pub struct ReadOnly {
+        /// The incarnation whose newer backups are followed. None: the cluster stays at the backup that it was restored from.
+        1 follows: Option<u8> = [uint32, optional],
     }
 
     /// Somebody copies a closed segment to this member right now: its garbage collector keeps the copy (R13, R14)
@@ -58,6 +68,8 @@ impl ClusterRecord {
             next_session: first,
             next_gateway: first,
             next_bookie: first,
+            undelete_ms_default: 0,
+            read_only: None,
         }
     }
 }

@@ -11,7 +11,7 @@ mod topic;
 mod user;
 
 pub use broker::{BrokerRecord, CLUSTER_WIDE, KeptSetting, TopicDefaults};
-pub use cluster::{ClusterRecord, IntentRecord};
+pub use cluster::{ClusterRecord, IntentRecord, ReadOnly};
 pub use group::{GroupRecord, GroupSettings};
 pub use node::{BookieRecord, BookieState, GatewayAddresses, GatewayRecord, ListenerAddress, NodeRef, SessionRecord};
 pub use object::{Cleaned, ObjectPlace, PASSES_MAX, PINS_MAX, PinRecord, RootPlace};
@@ -19,5 +19,5 @@ pub use partition::{
     ClosedSegment, DROPPED_MAX, DeletedPartition, LastClosed, LostRange, OpenSegment, Owner, PartitionRecord, Rewritten,
 };
 pub use quota::{QuotaFor, QuotaKind, QuotaRecord, Rate};
-pub use topic::{CleanupPolicy, CompressionType, KeptText, TimestampType, TopicRecord, TopicSettings};
+pub use topic::{CleanupPolicy, CompressionType, KeptText, TimestampType, TopicRecord, TopicSettings, Trashed};
 pub use user::{CredentialRecord, Mechanism, Secret, UserRecord};

@@ -131,6 +131,9 @@ crate::messages! {
         1 id: PartitionId = [uint64],
         2 topic: TopicId = [bytes = "vec"],
         3 deleted: WallMs = [int64],
+        /// Incarnation and metadata revision of the purge (R55). Both are 0 before `cluster.version` 9.
+        50 incarnation: u8 = [uint32],
+        51 revision: u64 = [uint64],
     }
 }
 

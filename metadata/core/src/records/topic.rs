@@ -1,4 +1,4 @@
-use esker_types::{PartitionId, Quorum, TopicId};
+use esker_types::{PartitionId, Quorum, TopicId, WallMs};
 
 use crate::wire::Chosen;
 
@@ -61,6 +61,8 @@ crate::messages! {
         /// Records may be dated so far ahead of the gateway's clock, milliseconds.
         15 timestamp_after_max_ms: Option<i64> = [int64, optional],
         16 cleanup_policy: Chosen<CleanupPolicy> = [uint32, optional],
+        /// True: requests to delete the topic are rejected.
+        50 deletion_protection: Option<bool> = [bool, optional],
     }
 
     /// A setting that Kafka's tools may set and that changes nothing here.
@@ -77,5 +79,16 @@ crate::messages! {
         4 settings: TopicSettings = [message, required],
         /// Made by Esker for itself.
         5 internal: bool = [bool],
+        /// Set while the topic is deleted and can be undeleted. Its name is free meanwhile.
+        50 trashed: Option<Trashed> = [message, optional],
+    }
+
+    /// One deletion of a topic.
+    pub struct Trashed {
+        1 at: WallMs = [int64],
+        /// End of the grace period.
+        2 until: WallMs = [int64],
+        /// Metadata revision of the deletion. It distinguishes this deletion from earlier ones of the same topic (R56).
+        3 revision: u64 = [uint64],
     }
 }

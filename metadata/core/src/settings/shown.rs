@@ -101,6 +101,12 @@ impl TopicSettings {
             ),
             kept("delete.retention.ms", self.delete_retention_ms, DELETE_RETENTION_MS_SHOWN),
             copies("esker.ack.quorum", e.quorum.ack, cluster.ack),
+            show(
+                crate::trash::PROTECTION,
+                self.deletion_protection.unwrap_or(false).to_string(),
+                self.deletion_protection.map(|own| own.to_string()),
+                false.to_string(),
+            ),
             show("esker.offload", e.offload.to_string(), self.offload.map(|own| own.to_string()), true.to_string()),
             copies("esker.write.quorum", e.quorum.write, cluster.write),
             kept("flush.ms", self.flush_ms, FLUSH_MS_SHOWN),

@@ -91,7 +91,7 @@ fn large() -> State {
         let settings = TopicSettings::new(Quorum { write: 1, ack: 1 });
         let name = format!("topic-{i}");
         rows.push(Change::Topic(
-            TopicRecord { id: topic, name, partitions: vec![id], settings, internal: false }.into(),
+            TopicRecord { id: topic, name, partitions: vec![id], settings, internal: false, trashed: None }.into(),
         ));
     }
     let cluster = LATER.cluster(world.state.cluster().expect("born"));
@@ -130,6 +130,7 @@ fn a_cluster_that_lives_and_a_part_of_another_restore_are_refused() {
         partitions: Vec::new(),
         settings: TopicSettings::new(Quorum { write: 1, ack: 1 }),
         internal: false,
+        trashed: None,
     };
     let foreign = State::from_rows(0, WallMs(0), [Change::Topic(foreign.into())]);
     let first = restore_commands(&foreign).remove(0);

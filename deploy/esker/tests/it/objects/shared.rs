@@ -97,7 +97,7 @@ async fn quiet_topics_share_objects_until_the_last_of_them_is_deleted() {
 
     let gone = *members.first().expect("several");
     let left: Vec<&str> = TOPICS.into_iter().filter(|topic| *topic != gone).collect();
-    broker.ok(&["topic", "delete", gone]);
+    broker.ok(&["topic", "delete", gone, "--purge"]);
     broker.kill().await;
     make_older(&stub);
     broker.restart().await;
@@ -109,7 +109,7 @@ async fn quiet_topics_share_objects_until_the_last_of_them_is_deleted() {
     }
 
     for topic in left {
-        broker.ok(&["topic", "delete", topic]);
+        broker.ok(&["topic", "delete", topic, "--purge"]);
     }
     broker.kill().await;
     make_older(&stub);

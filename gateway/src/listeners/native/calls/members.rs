@@ -68,9 +68,9 @@ fn by_id(caller: Caller<'_>, held: Vec<AssignedTopic>) -> core::Partitions {
 
 fn by_name(caller: Caller<'_>, assigned: core::Partitions) -> Vec<AssignedTopic> {
     caller.gateway.cluster.view.read(|state| {
-        let named = assigned
-            .into_iter()
-            .filter_map(|(id, partitions)| Some(AssignedTopic { topic: state.topic(id)?.name.clone(), partitions }));
+        let named = assigned.into_iter().filter_map(|(id, partitions)| {
+            Some(AssignedTopic { topic: state.live_topic(id)?.name.clone(), partitions })
+        });
         named.collect()
     })
 }

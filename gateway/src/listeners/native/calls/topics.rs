@@ -1,11 +1,11 @@
 use esker_metadata_core::Setting;
 use esker_types::error::ErrorInfo;
-use esker_types::{ErrorCode, TopicId};
 use esker_wire::native::{AlterTopic, CreateTopic, CreatedTopic, DeleteTopic, Done, KeyValue};
 
 use super::only;
 use crate::admin::placement::MADE_WAIT;
 use crate::admin::topics::{self, NewTopic, Options, TopicRef};
+use crate::admin::trash::topic_id;
 use crate::admin::{Caller, Mutations, OverQuota};
 
 /// The replication factor arrives as the config `esker.write.quorum`.
@@ -51,13 +51,6 @@ pub async fn alter(
 
 fn options(client_id: &str, validate_only: bool) -> Options<'_> {
     Options { validate_only, leader_wait: MADE_WAIT, mutations: Mutations::new(client_id, OverQuota::Wait) }
-}
-
-fn topic_id(bytes: &[u8]) -> Result<Option<TopicId>, ErrorInfo> {
-    match TopicId::from_slice(bytes) {
-        None if !bytes.is_empty() => Err(ErrorInfo::new(ErrorCode::InvalidRequest, "a topic id has 16 bytes")),
-        id => Ok(id),
-    }
 }
 
 fn set(settings: Vec<KeyValue>) -> impl Iterator<Item = Setting> {

@@ -1,0 +1,72 @@
+//! Deleting a topic with a grace period, undeleting it, and purging it.
+
+use std::sync::Arc;
+
+use esker_types::{ErrorCode, Rule, Rules, TopicId, WallMs};
+
+use super::Tx;
+use super::topic::reply;
+use crate::records::{TopicRecord, Trashed};
+use crate::reply::{CommandResult, Reject, Reply};
+use crate::trash::{PurgeTopic, TrashTopic, UNDELETE_VERSION, UndeleteTopic};
+
+impl Tx<'_> {
+    pub(super) fn trash_topic(&mut self, c: &TrashTopic) -> CommandResult {
+        self.since(UNDELETE_VERSION, "a grace period for deleted topics needs")?;
+        if self.state.topic_was_deleted(c.topic) || self.state.is_trashed(c.topic) {
+            return Ok(Reply::DONE);
+        }
+        let topic = self.deletable(c.topic)?;
+        let mut partitions = topic.partitions.iter().filter_map(|id| self.state.partition(*id));
+        let was_written = partitions.any(|record| record.open.is_some() || record.next_offset > 0);
+        let (at, grace_ms) = (self.state.wall(), self.state.undelete_ms());
+        if grace_ms == 0 || !was_written {
+            self.remove_topic(&topic);
+            return Ok(Reply::DONE);
+        }
+        let trashed = Trashed { at, until: WallMs(at.0.saturating_add(grace_ms)), revision: self.state.revision() };
+        self.put(Arc::new(TopicRecord { trashed: Some(trashed), ..topic }));
+        Ok(Reply::DONE)
+    }
+
+    pub(super) fn undelete_topic(&mut self, c: &UndeleteTopic) -> CommandResult {
+        self.since(UNDELETE_VERSION, "undeleting topics needs")?;
+        let topic = self.unpurged(c.topic)?;
+        match self.state.topic_by_name(&c.name) {
+            // A retry after an unknown outcome.
+            Some(live) if live.id == c.topic => return Ok(reply(live)),
+            Some(_) => {
+                let reason = format!("topic {:?} exists: delete it, or undelete under another name with --as", c.name);
+                return Err(Reject::new(ErrorCode::TopicExists, reason));
+            }
+            None if topic.trashed.is_none() => return Err(not_deleted(c.topic)),
+            None => self.check_name(&c.name, false)?,
+        }
+        let topic = TopicRecord { name: c.name.clone(), trashed: None, ..topic };
+        let answer = reply(&topic);
+        self.put(Arc::new(topic));
+        Ok(answer)
+    }
+
+    pub(super) fn purge_topic<R: Rules>(&mut self, c: &PurgeTopic) -> CommandResult {
+        self.since(UNDELETE_VERSION, "purging topics needs")?;
+        if self.state.topic_was_deleted(c.topic) {
+            return Ok(Reply::DONE);
+        }
+        let topic = self.unpurged(c.topic)?;
+        if topic.purge().as_ref() != Some(c) && R::holds(Rule::PurgeNamesDeletion) {
+            return Err(not_deleted(c.topic));
+        }
+        self.remove_topic(&topic);
+        Ok(Reply::DONE)
+    }
+
+    fn unpurged(&self, id: TopicId) -> Result<TopicRecord, Reject> {
+        let topic = self.state.topic(id).map(|topic| TopicRecord::clone(topic));
+        topic.ok_or_else(|| Reject::new(ErrorCode::UnknownTopicId, format!("topic {id} was purged or never existed")))
+    }
+}
+
+fn not_deleted(id: TopicId) -> Reject {
+    Reject::new(ErrorCode::UnknownTopicId, format!("topic {id} was undeleted in the meantime"))
+}
