@@ -30,3 +30,4 @@ pub mod steady;
 pub mod trace;
 pub mod transactions;
 pub mod world;
+pub mod zones;

@@ -264,6 +264,9 @@ impl<R: Rules> World<R> {
 
     /// Placement: live bookies that metadata would accept, fewer than wanted if there are no more.
     pub fn pick_members(&mut self, g: usize, wanted: Quorum, exclude: &[BookieId]) -> Option<MemberChoice> {
+        if self.plan.zones.is_some() {
+            return self.pick_in_zones(g, wanted, exclude);
+        }
         let now = self.queue.now();
         let state = &self.metadata.state;
         let usable = |b: &&Arc<BookieRecord>| b.takes_segments() && !exclude.contains(&b.id);

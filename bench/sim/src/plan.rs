@@ -14,6 +14,7 @@ use crate::machines::{MakeMachine, groups};
 use crate::objects::ObjectsPlan;
 use crate::rng::Rng;
 use crate::transactions::coordinator;
+use crate::zones::ZonesPlan;
 
 macro_rules! faults {
     ($($(#[$doc:meta])* $name:ident),* $(,)?) => {
@@ -178,6 +179,8 @@ pub struct Plan {
     pub rewrites: bool,
     /// After all else the log keeps little while it is written.
     pub steady: bool,
+    /// None: bookies have no zone.
+    pub zones: Option<ZonesPlan>,
 }
 
 /// Seeds from here on have a bucket beside bookies; those below are of the log alone.
@@ -188,6 +191,8 @@ pub const WITH_MACHINES: u64 = 1 << 33;
 pub const WITH_TRANSACTIONS: u64 = 1 << 34;
 /// And from here on owners put one segment in the place of others.
 pub const WITH_REWRITES: u64 = 1 << 35;
+/// From here on bookies are in three zones, and each zone is lost in turn.
+pub const WITH_ZONES: u64 = 1 << 39;
 /// From here on there is a bucket, retention by time, and timestamps in no order.
 pub const WITH_EXPIRY: u64 = 1 << 40;
 
@@ -228,6 +233,7 @@ impl Plan {
             machine: None,
             transactions: false,
             rewrites: false,
+            zones: None,
             steady: Rng::new(seed ^ 0x57ea_d1e5).chance(100),
         };
         // A seed with every fault on at once seldom gets deep into any: each takes a random subset.
@@ -241,6 +247,7 @@ impl Plan {
         match seed {
             ..WITH_BUCKET => {}
             WITH_EXPIRY.. => plan.add_expiry(&mut Rng::new(seed ^ 0x0e8b_12e5)),
+            WITH_ZONES..WITH_EXPIRY => plan.add_zones(&mut Rng::new(seed ^ 0x0002_04e5)),
             WITH_BUCKET..WITH_MACHINES => plan.add_objects(&mut Rng::new(seed ^ 0x0b1e_c700_a11d)),
             WITH_MACHINES..WITH_TRANSACTIONS => plan.add_machine(),
             WITH_TRANSACTIONS..WITH_REWRITES => plan.add_transactions(&mut Rng::new(seed ^ 0x7a_25ac_7105)),

@@ -23,6 +23,7 @@ use crate::sometimes::{Case, Sometimes};
 use crate::trace::Trace;
 use crate::transactions::{Ledger, Teller};
 use crate::world::{What, World};
+use crate::zones::ThirdZone;
 
 /// A run that does not end by itself has a loop that feeds itself.
 const EVENTS_MAX: u64 = 300_000;
@@ -99,6 +100,7 @@ impl<R: Rules> World<R> {
             doomed: None,
             lives: 0,
             healed_at: Time::ZERO,
+            third_zone: ThirdZone::default(),
             plan,
         }
     }
@@ -110,6 +112,7 @@ impl<R: Rules> World<R> {
         self.set_up();
         self.until(|world| world.healed, Duration::from_secs(3_600));
         let mut converged = self.until(Self::clients_are_done, CONVERGE)
+            && self.lose_each_zone()
             && self.all_gets_decided()
             && self.recover_all()
             && self.keep_little();
@@ -357,7 +360,7 @@ impl<R: Rules> World<R> {
         closed
     }
 
-    fn what_is_stuck(&self) -> String {
+    pub(crate) fn what_is_stuck(&self) -> String {
         let producers: Vec<_> = self
             .producers
             .iter()

@@ -121,6 +121,9 @@ cases! {
     MetadataAmnesia,
     /// Retention's leavings were freed while it went on.
     GivenUpFreed,
+    ZoneLost,
+    /// An open segment had an ack quorum in one zone when the third zone was added.
+    MisplacedSegment,
     FactKept,
     FactRecalled,
     MachineLoaded,

@@ -26,6 +26,7 @@ use crate::rng::Rng;
 use crate::sometimes::{Case, Sometimes};
 use crate::trace::Trace;
 use crate::transactions::{Carried, Ledger, Questioner, Teller};
+use crate::zones::ThirdZone;
 
 /// What travels between nodes.
 #[derive(Clone, Debug)]
@@ -294,6 +295,7 @@ pub struct World<R: Rules> {
     /// Partitions hosted so far, over all gateways.
     pub lives: u64,
     pub healed_at: Time,
+    pub third_zone: ThirdZone,
 }
 
 impl<R: Rules> World<R> {

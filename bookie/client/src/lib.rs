@@ -12,10 +12,10 @@ mod connection;
 mod directory;
 mod fences;
 mod penalty;
-pub mod placement;
 mod reads;
 
 pub use client::{BookieClient, BookieEvent, ClientConfig, Sink};
 pub use directory::Directory;
+pub use esker_bookie_core::placement;
 pub use penalty::Penalties;
 pub use reads::{ReadFailure, ReadRange};

@@ -4,6 +4,7 @@
 pub mod bookie;
 pub mod journal;
 pub mod owner;
+pub mod placement;
 pub mod quorum;
 pub mod recovery;
 pub mod wire;

@@ -161,6 +161,11 @@ impl<R: Rules> Recovery<R> {
         &self.spec
     }
 
+    /// Copies that can become holders without a further substitute.
+    pub fn candidates(&self) -> Vec<Member> {
+        self.copies.iter().filter(|c| c.is_candidate() && !c.stalled).map(|c| c.member).collect()
+    }
+
     pub fn started(&self) -> Time {
         self.started
     }

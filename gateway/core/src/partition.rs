@@ -176,6 +176,12 @@ impl<R: Rules> Partition<R> {
             Event::RecordRead { tag, result } => self.on_record_read(now, tag, result),
             Event::Transfer(transfer) => self.on_transfer(transfer),
             Event::Settings(settings) => self.common.settings = settings,
+            Event::Zones(zones) => {
+                self.common.zones = zones;
+                if let Stage::Active(active) = &mut self.stage {
+                    active.on_zones(&self.common);
+                }
+            }
             Event::MoveTo { to } => self.on_move_to(to),
             event => self.on_stage_event(now, event),
         }

@@ -13,7 +13,7 @@ use esker_metadata_core::{
     CLUSTER_WIDE, Change, CleanupPolicy, Command, CompressionType, Delta, GatewayAddresses, NodeRef, OpenSession,
     RegisterGateway, Reply, State, TimestampType, VERSION_MAX,
 };
-use esker_types::{BootId, ErrorCode, GatewayId, PartitionId, SessionId};
+use esker_types::{BootId, ErrorCode, GatewayId, PartitionId, SessionId, Zones};
 use esker_wire::batch::Compression;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -138,7 +138,8 @@ impl Keeper {
     /// Tells the shards of all that concerns `session`. Returns when the session is lost.
     async fn follow(&self, session: SessionId, keeper: &SessionKeeper) {
         let mut news = self.view.news();
-        let mut told = HashSet::new();
+        let (mut told, mut zones) = (HashSet::new(), None);
+        self.tell_zones(&mut zones).await;
         self.tell_everything(session, &mut told).await;
         loop {
             // Cancel-safe: both waits are, and what follows runs to its end.
@@ -147,6 +148,10 @@ impl Keeper {
                 _ = keeper.lost() => return,
                 event = news.next() => event,
             };
+            let is_bookie = |change: &Change| matches!(change, Change::Bookie(_));
+            if !matches!(&event, Some(NewsEvent::Delta(delta)) if !delta.changes.iter().any(is_bookie)) {
+                self.tell_zones(&mut zones).await;
+            }
             match event {
                 Some(NewsEvent::Reset) => self.tell_everything(session, &mut told).await,
                 Some(NewsEvent::Delta(delta)) if ends(&delta, session) => return,
@@ -154,6 +159,15 @@ impl Keeper {
                 // The view ends with the process only.
                 None => std::future::pending().await,
             }
+        }
+    }
+
+    /// Sends the zones to the shards if they differ from those sent last.
+    async fn tell_zones(&self, sent: &mut Option<Arc<Zones>>) {
+        let zones = Arc::new(self.view.read(State::zones));
+        if sent.as_ref() != Some(&zones) {
+            self.shards.tell_all(|| Control::Zones(zones.clone())).await;
+            *sent = Some(zones);
         }
     }
 

@@ -2,22 +2,35 @@
 
 use std::sync::Arc;
 
-use esker_types::Member;
+use esker_types::{Member, Zones};
 
 use crate::records::{BookieRecord, BookieState, ClosedSegment, PartitionRecord};
 use crate::state::State;
 
 impl State {
     /// Closed segments that are on bookies alone, with fewer copies than their topic wants. Copies on bookies that are away or
-    /// draining do not count. Looks at every closed segment: nothing to ask many times a second.
+    /// draining do not count, nor do two in one zone while another has none. Looks at every closed segment: nothing to ask many
+    /// times a second.
     pub fn wanting_copies(&self) -> u64 {
-        let stays = |holder: &&Member| self.live_member(**holder).is_some_and(|b| b.state != BookieState::Draining);
+        let zones = self.zones();
         let wanting = self.partitions().map(|partition| {
-            let wanted = self.copies_wanted(partition);
             let here = self.chain(partition.id).filter(|segment| counts_on_bookies(partition, segment));
-            here.filter(|segment| segment.holders.iter().filter(stays).count() < wanted).count() as u64
+            here.filter(|segment| self.lacks_copies(&zones, partition, segment)).count() as u64
         });
         wanting.sum()
+    }
+
+    pub(crate) fn lacks_copies(&self, zones: &Zones, partition: &PartitionRecord, segment: &ClosedSegment) -> bool {
+        let stays = |holder: &&Member| self.live_member(**holder).is_some_and(|b| b.state != BookieState::Draining);
+        segment.holders.iter().filter(stays).count() < self.copies_wanted(partition)
+            || zones.is_uneven(&segment.holders)
+    }
+
+    /// A zone counts while one of its bookies is registered and not draining. An outage or a replaced disk therefore does not
+    /// weaken placement; only an operator's drain does. A bookie that a restore gave up has no instance and does not count.
+    pub fn zones(&self) -> Zones {
+        let stays = |bookie: &BookieRecord| bookie.state != BookieState::Draining && !bookie.instance.is_nil();
+        Zones::new(self.bookies().map(|bookie| (bookie.id, bookie.zone.as_str(), stays(bookie))))
     }
 
     /// Closed segments of a partition that nobody can read before a bookie comes back, oldest first.

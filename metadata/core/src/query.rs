@@ -147,7 +147,7 @@ impl State {
             }
             Query::Session(q) => Answer::Session(SessionAnswer { session: self.session(q.session).cloned() }),
             Query::SegmentsOf(q) => Answer::SegmentsOf(SegmentsAnswer { segments: self.segments_of(q.instance) }),
-            Query::CopiesFor(q) => Answer::CopiesFor(self.copies_for(q)),
+            Query::CopiesFor(q) => Answer::CopiesFor(self.copies_for::<esker_types::AllRules>(q)),
             Query::Summary(_) => Answer::Summary(self.summary()),
         }
     }

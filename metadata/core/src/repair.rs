@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use esker_types::{BookieId, InstanceId, Member, Quorum, SegmentId, checksum};
+use esker_types::{BookieId, InstanceId, Member, Quorum, Rule, Rules, SegmentId, Zones, checksum};
 
 use crate::apply::NODES_VERSION;
 use crate::copies::counts_on_bookies;
@@ -73,7 +73,8 @@ struct Copies {
 }
 
 impl State {
-    pub(crate) fn copies_for(&self, query: &CopiesQuery) -> CopiesAnswer {
+    pub fn copies_for<R: Rules>(&self, query: &CopiesQuery) -> CopiesAnswer {
+        let zones = if R::holds(Rule::RepairSpreadsZones) { self.zones() } else { Zones::default() };
         let (mut jobs, mut looked) = (Vec::new(), 0);
         let takers: Vec<&BookieRecord> = self.takers().collect();
         if !takers.iter().any(|bookie| bookie.instance == query.instance) {
@@ -86,7 +87,8 @@ impl State {
             looked += 1;
             let Some(partition) = self.partition(segment.segment.partition) else { continue };
             if counts_on_bookies(partition, segment) {
-                jobs.extend(self.copy_job(partition, segment, &takers, query.instance));
+                let job = self.copy_job(partition, segment, &takers, query.instance);
+                jobs.extend(job.or_else(|| self.move_job(&zones, partition, segment, &takers, query.instance)));
             }
         }
         CopiesAnswer { jobs, next: None }
@@ -177,6 +179,46 @@ impl State {
             true => None,
             false => former.or(copies.leaving.get(place)).copied(),
         };
+        self.job(segment, replaces)
+    }
+
+    /// R43: a bookie in a zone without a replica takes over one of two that share a zone.
+    fn move_job(
+        &self,
+        zones: &Zones,
+        partition: &PartitionRecord,
+        segment: &Arc<ClosedSegment>,
+        takers: &[&BookieRecord],
+        instance: InstanceId,
+    ) -> Option<CopyJob> {
+        if !zones.is_uneven(&segment.holders) {
+            return None;
+        }
+        let Copies { lasting, behind, .. } = self.copies_of(segment);
+        let away = behind.iter().filter(|member| self.live_member(**member).is_none()).count();
+        // Missing replicas come first, and may even out the zones.
+        if lasting.len() + away < self.copies_wanted(partition) {
+            return None;
+        }
+        let in_zone_of = |bookie: BookieId| {
+            let zone = zones.of(bookie);
+            lasting.iter().filter(|holder| zone.is_some() && zones.of(holder.bookie) == zone).count()
+        };
+        let surplus = lasting.iter().filter(|holder| in_zone_of(holder.bookie) > 1);
+        let surplus = surplus.min_by_key(|m| (self.live_member(**m).is_some(), spread(segment.segment, m.instance)))?;
+        let free = takers.iter().filter(|b| in_zone_of(b.id) == 0 && !segment.holders.contains(&b.member()));
+        let taker = free.min_by_key(|b| {
+            let is_copying = self.live_intent(segment.segment, b.instance).is_some();
+            (!is_copying, !behind.contains(&b.member()), spread(segment.segment, b.instance))
+        });
+        let taker = taker.filter(|taker| taker.instance == instance)?;
+        // A member that has a part keeps its place, and a new disk takes the place of its bookie's old one.
+        let former = segment.members.iter().chain(&segment.holders).find(|named| named.bookie == taker.id);
+        self.job(segment, (!behind.contains(&taker.member())).then(|| *former.unwrap_or(surplus)))
+    }
+
+    /// None: no holder can be read now, or the cluster's version has no command for it.
+    fn job(&self, segment: &Arc<ClosedSegment>, replaces: Option<Member>) -> Option<CopyJob> {
         if replaces.is_none() && self.cluster()?.version < NODES_VERSION {
             return None;
         }

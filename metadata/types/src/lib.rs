@@ -25,6 +25,7 @@ pub mod transactions;
 pub mod units;
 pub mod usage;
 pub mod voter;
+pub mod zones;
 
 pub use clock::{AgeClock, Clocks, LeaderClock, SteadyClock};
 pub use condition::{ConditionInfo, Severity};
@@ -38,3 +39,4 @@ pub use rules::{AllRules, Rule, Rules};
 pub use segment::{Member, Quorum, SegmentPrologue};
 pub use time::{Time, WallMs};
 pub use units::{ByteCount, Interval};
+pub use zones::Zones;

@@ -72,6 +72,14 @@ pub enum Rule {
     GivenUpIsFreed,
     /// R31: retention by time begins at the oldest segment, also if only the manifest lists it.
     RetentionSeesManifest,
+    /// R40: placement gives no zone an ack quorum of a segment's members.
+    ZoneLimit,
+    /// R41: an open segment with an ack quorum in one zone is rolled.
+    MisplacedRolls,
+    /// R42: recovery takes a substitute from another zone than that of the remaining replicas.
+    SubstituteSpansZones,
+    /// R43: a replica of a closed segment moves from a zone that has two to a zone that has none.
+    RepairSpreadsZones,
     /// R20: a transaction ends in its partitions only when it is in the log how it ends.
     EndAfterDecision,
     /// R21: a transaction is over when every one of its markers is in the log.

@@ -98,7 +98,7 @@ impl<R: Rules> World<R> {
             expect_boot_no,
             durable_lsn: 0,
             address: String::new(),
-            zone: String::new(),
+            zone: self.zone_label(b),
             version: esker_metadata_core::VERSION_MAX,
             replaces,
         });

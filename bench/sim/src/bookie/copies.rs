@@ -1,6 +1,6 @@
 //! A bookie copies closed segments that have too few copies to itself, as metadata tells it (R13).
 
-use esker_metadata_core::{AddCopy, Answer, Command, CopiesQuery, CopyJob, PutIntent, Query, ReplaceMember};
+use esker_metadata_core::{AddCopy, Command, CopiesQuery, CopyJob, PutIntent, ReplaceMember};
 use esker_types::entry::CHAIN_START;
 use esker_types::{Entry, Epoch, Rules, SegmentId};
 
@@ -13,7 +13,7 @@ impl<R: Rules> World<R> {
     /// One segment a round. What was fetched is durable a round later, and read back before metadata hears of it.
     pub(super) fn take_copies(&mut self, b: usize) {
         let query = CopiesQuery { instance: self.bookies[b].instance, from: SegmentId::default() };
-        let Answer::CopiesFor(answer) = self.metadata.state.answer(&Query::CopiesFor(query)) else { return };
+        let answer = self.metadata.state.copies_for::<R>(&query);
         let Some(job) = answer.jobs.into_iter().min_by_key(|job| (job.live, job.segment.segment)) else { return };
         let (segment, ver, member) = (job.segment.segment, job.segment.ver, self.bookies[b].member());
         let intent = PutIntent { segment, ver, epoch: Epoch(0), member, ttl_ms: INTENT_MS };

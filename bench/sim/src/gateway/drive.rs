@@ -98,6 +98,7 @@ impl<R: Rules> World<R> {
             }
             Effect::Complete { ticket, result } => self.complete(g, id, ticket, result),
             Effect::Committed(entry) => {
+                self.check_ack_zones(&entry);
                 if let Some(hosted) = self.gateways[g].hosted.get_mut(&id) {
                     hosted.tail.insert(entry.header.base_offset, entry);
                     while hosted.tail.len() > 8 {

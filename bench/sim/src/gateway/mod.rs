@@ -231,8 +231,10 @@ impl<R: Rules> World<R> {
         let started = self.gateways[g].started.get(&id).copied().unwrap_or(0);
         let (config, settings) = (self.plan.partition_config(), self.plan.partition_settings());
         self.lives += 1;
+        let mut partition = Partition::new(id, gateway, session, config, settings, started);
+        partition.handle(self.queue.now(), Event::Zones(self.metadata.state.zones().into()));
         let hosted = Hosted {
-            partition: Partition::new(id, gateway, session, config, settings, started),
+            partition,
             life: self.lives,
             tick_at: None,
             tags: BTreeSet::new(),

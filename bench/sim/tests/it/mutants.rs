@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 use std::time::Instant;
 
-use esker_sim::plan::{Plan, WITH_BUCKET, WITH_EXPIRY, WITH_REWRITES, WITH_TRANSACTIONS};
+use esker_sim::plan::{Plan, WITH_BUCKET, WITH_EXPIRY, WITH_REWRITES, WITH_TRANSACTIONS, WITH_ZONES};
 use esker_sim::run::run;
 use esker_sim::show::show;
 use esker_types::testing::{OneBroken, without};
@@ -45,6 +45,10 @@ const MUTANTS: &[(Rule, &str)] = &[
     (Rule::SweepAsksAllSegments, "the sweep looks at a shared object's first segment only"),
     (Rule::GivenUpIsFreed, "copies dropped only when the log start stands still"),
     (Rule::RetentionSeesManifest, "retention by time that ignores the manifest"),
+    (Rule::ZoneLimit, "an ack quorum placed in one zone"),
+    (Rule::MisplacedRolls, "a misplaced segment stays open"),
+    (Rule::SubstituteSpansZones, "a substitute in the zone of the last replica"),
+    (Rule::RepairSpreadsZones, "replicas stay in one zone"),
     (Rule::OrphansKept, "orphan mass-delete"),
     (Rule::CacheChecked, "cache without CRC"),
     (Rule::EndAfterDecision, "partitions told before the decision is in the log"),
@@ -78,6 +82,9 @@ fn hunt(rule: Rule, seeds: u64) -> Option<Kill> {
     (0..seeds).find_map(|turn| {
         let seed = match rule {
             Rule::RetentionSeesManifest => WITH_EXPIRY + turn,
+            Rule::ZoneLimit | Rule::MisplacedRolls | Rule::SubstituteSpansZones | Rule::RepairSpreadsZones => {
+                WITH_ZONES + turn
+            }
             Rule::RewrittenWhole => WITH_REWRITES + turn,
             rule if OF_TRANSACTIONS.contains(&(rule as u32)) => WITH_TRANSACTIONS + turn,
             _ => turn / 2 + turn % 2 * WITH_BUCKET,

@@ -1,7 +1,7 @@
 use std::time::Instant;
 
 use esker_sim::campaign::campaign;
-use esker_sim::plan::{Plan, WITH_BUCKET, WITH_EXPIRY, WITH_MACHINES, WITH_REWRITES, WITH_TRANSACTIONS};
+use esker_sim::plan::{Plan, WITH_BUCKET, WITH_EXPIRY, WITH_MACHINES, WITH_REWRITES, WITH_TRANSACTIONS, WITH_ZONES};
 use esker_sim::run::run;
 use esker_sim::show::{number, show};
 use esker_sim::shrink::shrink;
@@ -23,6 +23,7 @@ fn many_seeds() {
         ("of the log", first, count),
         ("with a bucket", WITH_BUCKET + first, count / 10),
         ("with retention by time", WITH_EXPIRY + first, count / 20),
+        ("with zones", WITH_ZONES + first, count / 100),
         ("of machines", WITH_MACHINES + first, count / 10),
         ("with transactions", WITH_TRANSACTIONS + first, count / 20),
         ("with segments that take the place of others", WITH_REWRITES + first, count / 10),
@@ -70,4 +71,15 @@ fn explain(seed: u64, text: &str) -> String {
 #[test]
 fn one_seed() {
     show(run::<AllRules>);
+}
+
+/// Few enough for a dev build. `ESKER_SIM_SEEDS` runs more.
+#[test]
+fn zones_are_lost_in_turn() {
+    let (first, count) = (number("ESKER_SIM_FIRST").unwrap_or(0), number("ESKER_SIM_SEEDS").unwrap_or(20));
+    let outcome = campaign(WITH_ZONES + first, count, 2);
+    println!("{} seeds, {} events, {} acks", outcome.seeds, outcome.events, outcome.acks);
+    if let Some((seed, text)) = outcome.failure {
+        panic!("{}", explain(seed, &text));
+    }
 }

@@ -164,6 +164,12 @@ impl<R: Rules> Active<R> {
         }
     }
 
+    pub fn on_zones(&mut self, common: &Common) {
+        if let Some(writing) = self.tail.writing_mut() {
+            writing.check_placement(common);
+        }
+    }
+
     /// The answer to a `ReadRecord`, after its news. `answered`: there was one.
     pub fn on_record_read(&mut self, now: Time, common: &mut Common, tag: Tag, answered: bool) {
         if let Tail::Opening(opening) = &mut self.tail {

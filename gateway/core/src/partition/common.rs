@@ -6,7 +6,9 @@ use std::sync::Arc;
 use esker_bookie_core::owner::SegmentSpec;
 use esker_bookie_core::recovery::ReadRequest;
 use esker_metadata_core::{ClosedSegment, Command, LastClosed, OpenSegment, PartitionInfo, PartitionRecord};
-use esker_types::{BookieId, Epoch, ErrorCode, GatewayId, PartitionId, Quorum, Rule, Rules, SegmentId, SessionId};
+use esker_types::{
+    BookieId, Epoch, ErrorCode, GatewayId, PartitionId, Quorum, Rule, Rules, SegmentId, SessionId, Zones,
+};
 
 use super::config::Config;
 use super::event::{Completed, Effect, Event, Refusal, Settings, Tag, Ticket};
@@ -17,6 +19,7 @@ pub(super) struct Common {
     pub session: SessionId,
     pub config: Config,
     pub settings: Settings,
+    pub zones: Arc<Zones>,
     started_upto: u64,
     revision: u64,
     info: Option<PartitionInfo>,
@@ -32,8 +35,8 @@ impl Common {
         settings: Settings,
         started_upto: u64,
     ) -> Self {
-        let out = VecDeque::new();
-        Self { id, gateway, session, config, settings, started_upto, revision: 0, info: None, out, next_tag: 1 }
+        let (out, zones) = (VecDeque::new(), Arc::default());
+        Self { id, gateway, session, config, settings, zones, started_upto, revision: 0, info: None, out, next_tag: 1 }
     }
 
     /// Takes news of the partition. False: it is older than what is known, or of another one.
@@ -72,6 +75,11 @@ impl Common {
             members: open.members.clone(),
             base_offset: open.base_offset,
         }
+    }
+
+    /// The members of a segment that is not degraded.
+    pub fn full_width(&self) -> u8 {
+        self.zones.width(self.settings.quorum)
     }
 
     /// Highest segment that this process ever began to write.

@@ -11,7 +11,7 @@ use esker_bookie_core::owner::{Add, AddAnswer, FenceAnswer};
 use esker_bookie_core::recovery::ReadOutcome;
 use esker_metadata_core::{Command, PartitionInfo};
 use esker_types::{
-    BookieId, Entry, EntryId, Epoch, ErrorCode, InstanceId, Member, Offset, Quorum, SegmentId, SessionId, WallMs,
+    BookieId, Entry, EntryId, Epoch, ErrorCode, InstanceId, Member, Offset, Quorum, SegmentId, SessionId, WallMs, Zones,
 };
 use esker_wire::batch::Batch;
 
@@ -30,6 +30,8 @@ pub enum Event {
         revision: u64,
         info: PartitionInfo,
     },
+    /// The zones of the bookies, at the start and whenever they change.
+    Zones(Arc<Zones>),
     /// The topic is gone for good.
     Deleted,
     /// Answer to `ReadRecord`.

@@ -5,3 +5,4 @@ mod retention;
 mod steps;
 mod transactions;
 mod world;
+mod zones;

@@ -6,7 +6,7 @@ use esker_bookie_client::placement::{self, Health};
 use esker_bookie_core::owner::{Draft, SegmentSpec};
 use esker_cache_core::clean::{Rewriter, Run, Segment};
 use esker_metadata_core::{COMPACT_NEWEST_VERSION, Command, PartitionRecord, PutIntent, Replaced, Rewrite};
-use esker_types::{Entry, EntryKind, Member, Quorum, SegmentId};
+use esker_types::{AllRules, Entry, EntryKind, Member, Quorum, SegmentId};
 use esker_wire::batch::BatchHeader;
 
 use super::driver::{Compactor, Error, Sink};
@@ -78,16 +78,16 @@ impl Compactor {
     fn members(&self, record: &PartitionRecord, run: &Run) -> Result<(Vec<Member>, Quorum), Error> {
         let bookies = &self.gateway.storage.bookies;
         let health = |bookie| if bookies.is_down(bookie) { Health::Down } else { Health::Good };
-        let (candidates, wanted) = self.gateway.cluster.view.read(|state| {
+        let (candidates, zones, wanted) = self.gateway.cluster.view.read(|state| {
             let wanted = state.topic(record.topic).map(|topic| topic.settings.quorum);
-            (candidates(state, health), wanted)
+            (candidates(state, health), state.zones(), wanted)
         });
         let wanted = wanted.ok_or_else(|| Error::other("the topic was deleted"))?;
         // Metadata of earlier versions requires the old ack quorum even if the topic's has been lowered.
         let old = run.segments.last().and_then(Segment::row).map(|row| row.quorum);
         let required = old.filter(|old| old.ack > wanted.ack && self.cluster_version() < COMPACT_NEWEST_VERSION);
-        let picked =
-            placement::pick(&candidates, required.unwrap_or(wanted), &[], record.id.0).map_err(Error::other)?;
+        let picked = placement::pick::<AllRules>(&candidates, &zones, required.unwrap_or(wanted), &[], record.id.0)
+            .map_err(Error::other)?;
         Ok((picked.members, picked.quorum))
     }
 

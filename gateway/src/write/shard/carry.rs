@@ -7,7 +7,7 @@ use esker_gateway_core::partition::{
     Completed, Effect, EntriesRead, Event, MemberChoice, Phase, ProposeOutcome, RecordRead, Refusal, Tag, Ticket,
 };
 use esker_metadata_core::{Answer, BookieState, Command, PartitionQuery, Query, Release, State};
-use esker_types::{BookieId, Entry, EntryKind, ErrorCode, Member, Offset, PartitionId, Quorum, Time};
+use esker_types::{AllRules, BookieId, Entry, EntryKind, ErrorCode, Member, Offset, PartitionId, Quorum, Time};
 
 use super::mailbox::Control;
 use super::proposer::Proposal;
@@ -165,21 +165,23 @@ impl Shard {
     /// Members for a segment, or why there are not enough of them, in words for the operator.
     fn pick(&self, now: Time, id: PartitionId, wanted: Quorum, exclude: &[BookieId]) -> Result<MemberChoice, String> {
         let (bookies, penalties) = (&self.services.bookies, &self.penalties);
-        let (candidates, read_only) = self.services.view.read(|state| {
+        let (candidates, zones, read_only) = self.services.view.read(|state| {
             let health = |bookie| match bookies.is_down(bookie) {
                 true => Health::Down,
                 false if penalties.is_penalised(now, bookie) => Health::Penalised,
                 false => Health::Good,
             };
             let read_only = state.bookies().filter(|bookie| bookie.state == BookieState::ReadOnly).count();
-            (candidates(state, health), read_only)
+            (candidates(state, health), state.zones(), read_only)
         });
-        let picked = placement::pick(&candidates, wanted, exclude, id.0).map_err(|too_few| match read_only {
-            0 => format!("partition {id} can't be written: {too_few}"),
-            full => format!(
-                "partition {id} can't be written: {too_few}; {full} are read-only because their disks are full: \
+        let picked = placement::pick::<AllRules>(&candidates, &zones, wanted, exclude, id.0).map_err(|too_few| {
+            match read_only {
+                0 => format!("partition {id} can't be written: {too_few}"),
+                full => format!(
+                    "partition {id} can't be written: {too_few}; {full} are read-only because their disks are full: \
                  free space there, raise bookie.disk.budget or shorten the retention"
-            ),
+                ),
+            }
         })?;
         Ok(MemberChoice { members: picked.members, quorum: picked.quorum })
     }
@@ -233,11 +235,13 @@ impl Shard {
 /// Bookies that take new segments.
 pub fn candidates(state: &State, health: impl Fn(BookieId) -> Health) -> Vec<Candidate> {
     let taking = state.bookies().filter(|bookie| bookie.takes_segments());
+    // Connections to a zone that is cut off can look open for a long time, but its bookies lose their sessions.
+    let without_session = if state.zones().is_enforced() { Health::Penalised } else { Health::Good };
     let candidate = taking.map(|bookie| Candidate {
         member: bookie.member(),
         zone: bookie.zone.clone(),
         room: bookie.room(),
-        health: health(bookie.id),
+        health: health(bookie.id).max(bookie.session.map_or(without_session, |_| Health::Good)),
     });
     candidate.collect()
 }

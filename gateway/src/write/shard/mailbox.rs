@@ -6,7 +6,7 @@ use esker_gateway_core::ask::End;
 use esker_gateway_core::partition::{Event, Location, Partition, Refusal, Settings, Transfer};
 use esker_metadata_core::PartitionInfo;
 use esker_net::BoxFuture;
-use esker_types::{AllRules, Epoch, GatewayId, Member, Offset, PartitionId, SessionId, Time};
+use esker_types::{AllRules, Epoch, GatewayId, Member, Offset, PartitionId, SessionId, Time, Zones};
 use esker_wire::batch::Batch;
 use tokio::sync::{mpsc, oneshot};
 
@@ -36,6 +36,8 @@ pub enum Control {
     Deleted(PartitionId),
     /// The gateway has a new session, or none: everything that an old one owned is let go.
     Session(Option<(GatewayId, SessionId)>),
+    /// The zones of the bookies have changed.
+    Zones(Arc<Zones>),
     Bookie(BookieEvent),
     /// Answer to a question that a partition asked in its life `life` at this gateway.
     Answer {

@@ -6,7 +6,7 @@ use esker_bookie_client::{BookieClient, BookieEvent, Penalties};
 use esker_gateway_core::partition::{self, Event, Partition, Phase, RETENTION_INTERVAL, Settings, Ticket};
 use esker_metadata_client::{MetadataStore, View};
 use esker_metadata_core::PartitionRecord;
-use esker_types::{ErrorCode, GatewayId, PartitionId, SessionId, Time};
+use esker_types::{ErrorCode, GatewayId, PartitionId, SessionId, Time, Zones};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -62,6 +62,7 @@ pub(super) struct Shard {
     pub dirty: Vec<PartitionId>,
     pub timers: Timers,
     pub penalties: Penalties,
+    pub zones: Arc<Zones>,
     /// Highest segment that this process started, per partition that it ever had: a segment is started once (R6).
     pub started: HashMap<PartitionId, u64>,
     pub next_life: u64,
@@ -78,6 +79,7 @@ pub fn start(services: &Arc<Services>, inboxes: Vec<Inbox>, fault: &watch::Sende
             dirty: Vec::new(),
             timers: Timers::default(),
             penalties: Penalties::default(),
+            zones: Arc::default(),
             started: HashMap::new(),
             next_life: 1,
         };
@@ -168,6 +170,13 @@ impl Shard {
                 self.feed(now, partition, Event::Deleted);
             }
             Control::Session(session) => self.on_session(session),
+            Control::Zones(zones) => {
+                for (id, slot) in &mut self.slots {
+                    slot.core.handle(now, Event::Zones(zones.clone()));
+                    mark(&mut self.dirty, *id, slot);
+                }
+                self.zones = zones;
+            }
             Control::Move { partition, to, reply } => {
                 let Some(slot) = self.slots.get_mut(&partition) else { return };
                 if slot.wish_to_move(now, to, reply) {
@@ -265,6 +274,7 @@ impl Shard {
         let (gateway, session) = identity;
         let mut core =
             Partition::new(record.id, gateway, session, self.services.core.clone(), settings.clone(), started);
+        core.handle(now, Event::Zones(self.zones.clone()));
         if let Some(transfer) = self.early.take(record.id) {
             core.handle(now, Event::Transfer(transfer));
         }

@@ -126,10 +126,11 @@ impl<R: Rules> Active<R> {
             roll.step = Step::Picking(common.pick_members(common.settings.quorum, Vec::new()));
             return;
         }
-        let full = choice.as_ref().is_some_and(|choice| choice.quorum.write >= common.settings.quorum.write);
+        let full = choice.as_ref().is_some_and(|choice| choice.quorum.write >= common.full_width());
         let good_enough = match roll.why {
             Why::Widen | Why::Lag => full,
-            Why::Move | Why::Drain => true,
+            // Without members for a successor, appends wait: that is better than acks from one zone.
+            Why::Misplaced | Why::Move | Why::Drain => true,
             // Bookies that take no new segment take no entries either, and full disks get no room before this one is closed
             // and in the bucket.
             Why::Size | Why::Time => choice.is_some() || (is_complete && self.pipeline.is_empty()),

@@ -29,6 +29,8 @@ pub(super) enum Why {
     Size,
     /// It is old, or retention keeps nothing of it.
     Time,
+    /// One zone holds an ack quorum of its members (R41).
+    Misplaced,
     /// The process ends.
     Drain,
     /// Another gateway shall have the partition: never the policy's own idea.
@@ -54,6 +56,8 @@ pub(super) struct SegmentFacts<'a> {
     pub is_degraded: bool,
     /// A member gets nothing more of it.
     pub is_lagging: bool,
+    /// One zone holds an ack quorum of its members.
+    pub is_misplaced: bool,
     /// Retention keeps none of its records.
     pub is_expired: bool,
     /// The process ends, and all that it took is acked.
@@ -97,6 +101,8 @@ impl SegmentFacts<'_> {
             (self.is_degraded, Why::Widen),
         ];
         let found = reasons.into_iter().find(|(holds, _)| self.has_data && *holds).map(|(_, why)| why);
+        // Recovery needs coverage even of a segment without records.
+        let found = found.max(self.is_misplaced.then_some(Why::Misplaced));
         if self.is_quorum_lost { Some(Why::QuorumLost) } else { found }
     }
 }
@@ -105,7 +111,7 @@ impl SegmentFacts<'_> {
 #[derive(Debug, Default)]
 pub(super) struct RollPolicy {
     not_before: Time,
-    /// The same for rolls away from a lost quorum, which wait for nothing else.
+    /// The same for rolls away from a lost quorum or a misplaced segment, which wait for nothing else.
     quorum_not_before: Time,
     /// Rolls away from a lost quorum since a record was last acked.
     fruitless: u32,
@@ -132,7 +138,7 @@ impl RollPolicy {
     /// When to ask again if nothing happens. None: the segment may grow as old as it likes.
     pub fn ask_at(&self, facts: &SegmentFacts<'_>) -> Option<Time> {
         match facts.reason() {
-            Some(Why::QuorumLost) => Some(self.quorum_not_before),
+            Some(Why::QuorumLost | Why::Misplaced) => Some(self.quorum_not_before),
             Some(_) => Some(self.not_before),
             None => facts.has_data.then(|| self.not_before.max(facts.old_at())),
         }
@@ -141,7 +147,7 @@ impl RollPolicy {
     /// A roll was given up and the segment goes on.
     pub fn on_given_up(&mut self, now: Time, why: Why, config: &Config) {
         match why {
-            Why::QuorumLost => self.quorum_not_before = now + config.roll_retry / 4,
+            Why::QuorumLost | Why::Misplaced => self.quorum_not_before = now + config.roll_retry / 4,
             Why::Move => {} // whoever wants it asks again
             _ => self.not_before = now + config.roll_retry,
         }
@@ -170,6 +176,7 @@ impl RollPolicy {
                     return;
                 }
             }
+            Why::Misplaced => self.quorum_not_before = now + config.roll_retry,
             Why::Time | Why::Drain | Why::Move => {}
         }
         self.not_before = now + config.roll_retry * (1 << doublings);

@@ -4,7 +4,7 @@ use esker_bookie_core::owner::{Draft, Owner, OwnerEffect};
 use esker_metadata_core::OpenSegment;
 use esker_types::entry::NO_SNAPSHOT;
 use esker_types::segment::MemberRecord;
-use esker_types::{EntryId, Epoch, Offset, Rules, SegmentPrologue, Time};
+use esker_types::{EntryId, Epoch, Offset, Rule, Rules, SegmentPrologue, Time};
 
 use super::roll_policy::SegmentFacts;
 use crate::partition::common::Common;
@@ -22,6 +22,8 @@ pub(super) struct Writing<R: Rules> {
     opened_at: Time,
     /// Narrower than the topic wants: to be replaced when a bookie returns.
     degraded: bool,
+    /// One zone holds an ack quorum of its members.
+    misplaced: bool,
     /// First entry of the last complete snapshot.
     snap: EntryId,
     /// Segment size at which the next snapshot is due.
@@ -50,15 +52,24 @@ impl<R: Rules> Writing<R> {
         let mut writing = Self {
             owner: Owner::start(common.spec(open), epoch, limits),
             opened_at: now,
-            degraded: open.quorum.write < common.settings.quorum.write,
+            degraded: false,
+            misplaced: false,
             snap: NO_SNAPSHOT,
             snapshot_at: 0,
             index: Vec::new(),
             expired: false,
             quorum_lost: false,
         };
+        writing.check_placement(common);
         writing.snapshot(now, producers, common, Some(prologue(common, open)));
         writing
+    }
+
+    /// Compares the members with the zones as they are now.
+    pub fn check_placement(&mut self, common: &Common) {
+        let spec = self.owner.spec();
+        self.degraded = spec.quorum.write < common.full_width();
+        self.misplaced = common.zones.is_misplaced(spec.quorum, &spec.members) && R::holds(Rule::MisplacedRolls);
     }
 
     /// A record in it is acked. Only then is there anything to close.
@@ -82,6 +93,7 @@ impl<R: Rules> Writing<R> {
 
     /// `is_last`: no more records will come. `is_crowded`: with transactions that were taken back.
     pub fn facts<'a>(&self, common: &'a Common, is_last: bool, is_crowded: bool) -> SegmentFacts<'a> {
+        let is_lagging = self.owner.abandoned() > 0;
         SegmentFacts {
             config: &common.config,
             settings: &common.settings,
@@ -90,8 +102,10 @@ impl<R: Rules> Writing<R> {
             has_data: self.has_data(),
             bytes: self.owner.bytes(),
             acked_bytes: self.owner.acked_bytes(),
-            is_degraded: self.degraded,
-            is_lagging: self.owner.abandoned() > 0,
+            // If a zone is lost next, recovery copies all that the abandoned member missed before the partition is writable.
+            is_degraded: self.degraded || (is_lagging && common.zones.is_enforced()),
+            is_lagging,
+            is_misplaced: self.misplaced,
             is_expired: self.expired,
             is_last,
             is_crowded,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use esker_bookie_core::owner::{Closing as End, Totals};
 use esker_bookie_core::recovery::{Recovery, RecoveryAlarm, RecoveryEffect};
 use esker_metadata_core::{Command, ForceClose, OpenSegment, PutIntent, Roll};
-use esker_types::{Epoch, ErrorCode, Member, Quorum, Rules, SegmentId, Time};
+use esker_types::{Epoch, ErrorCode, Member, Quorum, Rule, Rules, SegmentId, Time};
 
 use super::{Closing, Step};
 use crate::partition::Fall;
@@ -131,7 +131,12 @@ impl<R: Rules> Fencing<R> {
                 RecoveryEffect::Entry(entry) => self.rebuild.push(&entry),
                 RecoveryEffect::NeedSubstitute { needed, exclude } => {
                     let write = u8::try_from(needed).unwrap_or(Quorum::WRITE_MAX);
-                    let exclude = exclude.iter().map(|member| member.bookie).collect();
+                    let mut exclude: Vec<_> = exclude.iter().map(|member| member.bookie).collect();
+                    if R::holds(Rule::SubstituteSpansZones) {
+                        // R42: the closed segment must not depend on one zone.
+                        exclude
+                            .extend(common.zones.sole_zone(self.recovery.spec().quorum, &self.recovery.candidates()));
+                    }
                     let tag = common.pick_members(Quorum { write, ack: 1 }, exclude);
                     self.substitute = Some(Substitute { needed, tag, chosen: Vec::new() });
                 }

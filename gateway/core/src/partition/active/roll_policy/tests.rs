@@ -35,6 +35,7 @@ impl Topic {
             acked_bytes: 50,
             is_degraded: false,
             is_lagging: false,
+            is_misplaced: false,
             is_expired: false,
             is_last: false,
             is_crowded: false,

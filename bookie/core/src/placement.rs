@@ -3,10 +3,13 @@
 //! Order of wishes: bookies in good standing before penalised ones and those before unreachable ones, zones that hold
 //! no copy yet before others, and then a weighted rendezvous hash, so that partitions spread evenly, disks with more room
 //! take more of them, and a set changes little when a bookie comes or goes.
+//!
+//! In a cluster with three zones or more, [`Zones::limit`] comes before all of these: a narrower segment is preferred to one with
+//! an ack quorum in one zone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use esker_types::{BookieId, Member, Quorum};
+use esker_types::{BookieId, Member, Quorum, Rule, Rules, Zones};
 
 /// A bookie that metadata says may take new segments (registered, not lost, not draining, not read-only).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,39 +43,61 @@ pub struct Placement {
 
 /// Not even an ack quorum of bookies can take a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{live} bookies can take a segment, the ack quorum needs {ack}: start more bookies or wait for one to return")]
-pub struct TooFew {
-    pub live: usize,
-    pub ack: u8,
+pub enum TooFew {
+    #[error(
+        "{live} bookies can take a segment, the ack quorum needs {ack}: start more bookies or wait for one to return"
+    )]
+    Bookies { live: usize, ack: u8 },
+    #[error(
+        "the {live} reachable bookies are in too few zones for an ack quorum of {ack} that spans two zones: start the bookies \
+         of another zone, or drain them if that zone is permanently lost"
+    )]
+    Zones { live: usize, ack: u8 },
 }
 
 /// Picks members for a segment that wants `quorum`. `exclude` are never picked. A bookie that is not in good standing
 /// is picked only when an ack quorum can't be reached without it: a degraded set of healthy members beats a full one
 /// with a member that will be abandoned at once. One that answers comes before one that is down: a segment that is
 /// opened on dead members must be closed again before anything is acked.
-pub fn pick(candidates: &[Candidate], quorum: Quorum, exclude: &[BookieId], seed: u64) -> Result<Placement, TooFew> {
+///
+/// Under a zone limit (R40) a bookie that is down is never picked. While a zone is out, the restart of another bookie would
+/// otherwise roll the segment from one dead member to the next, with growing pauses that outlast the restart.
+pub fn pick<R: Rules>(
+    candidates: &[Candidate],
+    zones: &Zones,
+    quorum: Quorum,
+    exclude: &[BookieId],
+    seed: u64,
+) -> Result<Placement, TooFew> {
+    let limit = zones.limit(quorum).filter(|_| R::holds(Rule::ZoneLimit));
     let mut pool: Vec<&Candidate> = candidates.iter().filter(|c| !exclude.contains(&c.member.bookie)).collect();
     pool.sort_by_cached_key(|c| (c.health, rendezvous(seed, c.member.bookie, c.room), c.member));
     let mut seen = BTreeSet::new();
-    pool.retain(|c| seen.insert(c.member.bookie));
-    let healthy = pool.iter().filter(|c| c.health == Health::Good).count();
-    let ack = usize::from(quorum.ack);
-    if pool.len() < ack {
-        return Err(TooFew { live: pool.len(), ack: quorum.ack });
+    pool.retain(|c| seen.insert(c.member.bookie) && (limit.is_none() || c.health != Health::Down));
+    let (live, ack) = (pool.len(), quorum.ack);
+    if live < usize::from(ack) {
+        return Err(TooFew::Bookies { live, ack });
     }
-    let width = usize::from(quorum.write).min(healthy.max(ack));
-    let members = spread_over_zones(pool, width);
+    let members = spread_over_zones(pool, quorum, limit.unwrap_or(usize::MAX));
+    if members.len() < usize::from(ack) {
+        return Err(TooFew::Zones { live, ack });
+    }
     let write = u8::try_from(members.len()).expect("at most the wanted write quorum, a u8");
     Ok(Placement { members, quorum: Quorum { write, ack: quorum.ack }, degraded: write < quorum.write })
 }
 
-/// Takes `width` of `pool`, which is sorted best first, so that zones are used as evenly as they allow.
-fn spread_over_zones(mut pool: Vec<&Candidate>, width: usize) -> Vec<Member> {
+/// Takes members from `pool`, which is sorted best first, so that zones are used as evenly as they allow, with at most `limit`
+/// in one zone. Beyond the ack quorum it takes only bookies in good standing.
+fn spread_over_zones(mut pool: Vec<&Candidate>, quorum: Quorum, limit: usize) -> Vec<Member> {
+    let width = usize::from(quorum.write);
     let mut used: BTreeMap<&str, usize> = BTreeMap::new();
     let mut members = Vec::with_capacity(width);
     while members.len() < width {
         let uses = |c: &Candidate| if c.zone.is_empty() { 0 } else { used.get(c.zone.as_str()).copied().unwrap_or(0) };
-        let best = pool.iter().enumerate().min_by_key(|(i, c)| (c.health, uses(c), *i)).map(|(i, _)| i);
+        let is_needed = members.len() < usize::from(quorum.ack);
+        let allowed =
+            pool.iter().enumerate().filter(|(_, c)| uses(c) < limit && (is_needed || c.health == Health::Good));
+        let best = allowed.min_by_key(|(i, c)| (c.health, uses(c), *i)).map(|(i, _)| i);
         let Some(best) = best else { break };
         let chosen = pool.remove(best);
         *used.entry(chosen.zone.as_str()).or_default() += 1;
@@ -106,7 +131,7 @@ fn hash(seed: u64, bookie: BookieId) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use esker_types::InstanceId;
+    use esker_types::{AllRules, InstanceId};
     use proptest::prelude::*;
 
     fn candidate(id: u64, zone: &str) -> Candidate {
@@ -115,6 +140,44 @@ mod tests {
     }
 
     const Q32: Quorum = Quorum { write: 3, ack: 2 };
+
+    /// In a cluster that has no other bookies than `pool`.
+    fn pick(pool: &[Candidate], quorum: Quorum, exclude: &[BookieId], seed: u64) -> Result<Placement, TooFew> {
+        let zones = Zones::new(pool.iter().map(|c| (c.member.bookie, c.zone.as_str(), true)));
+        super::pick::<AllRules>(pool, &zones, quorum, exclude, seed)
+    }
+
+    /// The zones of the members, for bookies given as zone and health.
+    fn zones_picked(bookies: &[(&str, Health)], seed: u64) -> Result<String, TooFew> {
+        let pool: Vec<_> = (1..)
+            .zip(bookies)
+            .map(|(id, (zone, health))| Candidate { health: *health, ..candidate(id, zone) })
+            .collect();
+        let members = pick(&pool, Q32, &[], seed)?.members;
+        let mut zones: Vec<_> = members.iter().map(|member| bookies[member.bookie.0 as usize - 1].0).collect();
+        zones.sort_unstable();
+        Ok(zones.concat())
+    }
+
+    #[test]
+    fn with_three_zones_none_gets_an_ack_quorum() {
+        use Health::{Down, Good, Penalised};
+        for seed in 0..50 {
+            let picked = |b, c| zones_picked(&[("a", Good), ("a", Good), ("b", b), ("c", c)], seed);
+            assert_eq!(picked(Good, Good).as_deref(), Ok("abc"));
+            assert_eq!(picked(Down, Good).as_deref(), Ok("ac"));
+            assert_eq!(picked(Penalised, Good).as_deref(), Ok("ac"));
+            assert_eq!(picked(Down, Penalised).as_deref(), Ok("ac"));
+            assert_eq!(picked(Down, Down), Err(TooFew::Zones { live: 2, ack: 2 }));
+        }
+    }
+
+    #[test]
+    fn with_two_zones_one_of_them_is_enough() {
+        use Health::{Down, Good};
+        assert_eq!(zones_picked(&[("a", Good), ("a", Good), ("b", Good)], 1).as_deref(), Ok("aab"));
+        assert_eq!(zones_picked(&[("a", Good), ("a", Good), ("b", Down)], 1).as_deref(), Ok("aa"));
+    }
 
     #[test]
     fn zones_come_first() {
@@ -140,7 +203,7 @@ mod tests {
             assert_eq!(picked.members.len(), 2);
             assert!(picked.members.iter().all(|m| m.bookie != BookieId(2)), "the one that is down, seed {seed}");
         }
-        assert_eq!(pick(&pool, Q32, &[BookieId(1), BookieId(2)], 1), Err(TooFew { live: 1, ack: 2 }));
+        assert_eq!(pick(&pool, Q32, &[BookieId(1), BookieId(2)], 1), Err(TooFew::Bookies { live: 1, ack: 2 }));
     }
 
     #[test]
