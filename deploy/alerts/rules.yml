@@ -13,6 +13,7 @@ groups:
             {{ if eq $labels.code "writes-blocked" }}Start the bookies that are down
             {{- else if eq $labels.code "quorum-lost" }}Start the metadata nodes that are down
             {{- else if eq $labels.code "no-owner" }}Start gateways
+            {{- else if eq $labels.code "partition-offline" }}Start the nodes that are down, then check the network between gateways and bookies
             {{- else if eq $labels.code "last-copy" }}Don't stop the bookie that has it; start those that have the others
             {{- else if eq $labels.code "object-unreadable" }}Restore the object in the bucket, or run `esker bucket declare-lost`
             {{- else if eq $labels.code "superseded" }}Stop the cluster that should not run; to keep this one, run `esker cluster reclaim-bucket`
@@ -21,6 +22,7 @@ groups:
             {{- else if eq $labels.code "certificate" }}Issue a new certificate with `esker tls issue`
             {{- else if eq $labels.code "no-spare" }}Start or replace the metadata node that is down
             {{- else if eq $labels.code "node-gone" }}Start it again
+            {{- else if eq $labels.code "under-replicated" }}Start the bookies that are down, or add bookies to the zones that have none
             {{- else if eq $labels.code "disk-filling" }}Add a bookie, or shorten retention.ms of large topics
             {{- else if eq $labels.code "bucket-behind" }}Run `esker bucket check` with the bucket's URL
             {{- else if eq $labels.code "backup-old" }}Run `esker bucket check` with the bucket's URL

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::leadership::Leadership;
+use crate::metrics::Metrics;
 use crate::raft::contact::Contact;
 use crate::raft::machine::Applied;
 use crate::raft::transport::Transport;
@@ -45,6 +46,7 @@ pub struct Watcher {
     pub pool: Pool,
     pub transport: Transport,
     pub board: Board,
+    pub metrics: Arc<Metrics>,
     /// Copies of the metadata that did not get into the bucket, one after the other; and the time between two.
     pub backup_failures: watch::Receiver<u32>,
     pub backup_interval: Duration,
@@ -108,6 +110,11 @@ impl Watcher {
             }
             tokio::task::yield_now().await;
         }
+        let tally = memory.tally.as_ref().filter(|_| leads);
+        self.metrics.partitions(
+            tally.map_or(0, Tally::offline_partitions),
+            tally.map_or(0, Tally::under_replicated_partitions),
+        );
         let mut found = self.applied.read(|state| memory.cluster(state));
         if leads {
             found.extend(conditions::voters(&self.voters().await));

@@ -28,6 +28,8 @@ pub struct Metrics {
     applied: Gauge<u64, AtomicU64>,
     log_bytes: Gauge<u64, AtomicU64>,
     sessions: Gauge<u64, AtomicU64>,
+    offline_partitions: Gauge<u64, AtomicU64>,
+    under_replicated_partitions: Gauge<u64, AtomicU64>,
     watchers: Gauge,
     watch_rows: Gauge<u64, AtomicU64>,
     state_bytes: Gauge<u64, AtomicU64>,
@@ -61,6 +63,8 @@ impl Metrics {
             applied: Gauge::default(),
             log_bytes: Gauge::default(),
             sessions: Gauge::default(),
+            offline_partitions: Gauge::default(),
+            under_replicated_partitions: Gauge::default(),
             watchers: Gauge::default(),
             watch_rows: Gauge::default(),
             state_bytes: Gauge::default(),
@@ -89,6 +93,16 @@ impl Metrics {
         to.register("applied_index", "Last raft entry applied", metrics.applied.clone());
         to.register("log_bytes", "Raft entries held in memory, in bytes", metrics.log_bytes.clone());
         to.register("sessions", "Live sessions of gateways and bookies", metrics.sessions.clone());
+        to.register(
+            "offline_partitions",
+            "Partitions without a leader, enough writable bookies or a readable replica; 0 unless this node is the leader",
+            metrics.offline_partitions.clone(),
+        );
+        to.register(
+            "under_replicated_partitions",
+            "Partitions with a segment that has too few live replicas or zones; 0 unless this node is the leader",
+            metrics.under_replicated_partitions.clone(),
+        );
         to.register("watchers", "Connections that follow the state", metrics.watchers.clone());
         to.register("watch_rows", "Rows of changes kept for those who fall behind", metrics.watch_rows.clone());
         to.register("state_accounted_bytes", "Rows of the state machine, as accounted", metrics.state_bytes.clone());
@@ -179,6 +193,11 @@ impl Metrics {
 
     pub fn sessions(&self, live: usize) {
         self.sessions.set(live as u64);
+    }
+
+    pub fn partitions(&self, offline: usize, under_replicated: usize) {
+        self.offline_partitions.set(offline as u64);
+        self.under_replicated_partitions.set(under_replicated as u64);
     }
 
     pub fn watcher(&self, by: i64) {

@@ -224,6 +224,7 @@ impl Server {
             pool,
             transport,
             board: board.clone(),
+            metrics: metrics.clone(),
             backup_failures: backup_failures.subscribe(),
             backup_interval: config.objects.snapshot_interval.0,
         };

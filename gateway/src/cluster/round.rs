@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use esker_metadata_client::admin::Member;
 use esker_metadata_client::{Board, MetadataStore, View};
-use esker_metadata_core::conditions::{self, Code, Finding};
+use esker_metadata_core::conditions::{self, Cause, Code, Finding};
 use esker_metadata_core::{BookieState, State};
 use esker_net::{Address, Pool, RpcError};
 use esker_types::condition::{AskConditions, Conditions, EventInfo};
@@ -101,6 +101,14 @@ impl Round {
                 }
             }
         }
+        // Without a quorum there is no metadata leader to report the partitions of a gateway that is down.
+        if told.iter().any(|condition| condition.code == Code::QuorumLost.name()) {
+            for (_, name) in silent.iter().filter(|(role, _)| *role == Role::Gateway) {
+                told.extend(
+                    self.view.read(|state| led_by(state, name)).into_iter().map(|finding| at_once(finding, me)),
+                );
+            }
+        }
         Told { conditions: conditions::merge(told), members, events: conditions::merge_events(events), full_in, silent }
     }
 
@@ -135,6 +143,13 @@ fn nodes(state: &State, me: &str) -> Vec<(Role, String, String)> {
     let gateways = state.gateways().filter(|g| g.name != me && lives(g.session));
     let bookies = bookies.map(|b| (Role::Bookie, b.name.clone(), b.address.clone()));
     bookies.chain(gateways.map(|g| (Role::Gateway, g.name.clone(), g.addresses.internal.clone()))).collect()
+}
+
+/// The partitions of a gateway that does not respond.
+fn led_by(state: &State, name: &str) -> Vec<Finding> {
+    let gateway = state.gateway_by_name(name).map(|gateway| gateway.id);
+    let led = state.partitions().filter(|p| p.owner.as_ref().is_some_and(|owner| Some(owner.gateway) == gateway));
+    conditions::offline(state, Some(name), &led.map(|p| (p.id, Cause::LeaderUnreachable)).collect::<Vec<_>>())
 }
 
 fn silence(role: Role, name: &str, me: &str) -> ConditionInfo {

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use esker_gateway_core::partition::Phase;
 use esker_metadata_client::LOOK_EVERY;
-use esker_metadata_core::conditions::{Code, Finding, Late};
+use esker_metadata_core::conditions::{self, Cause, Code, Finding, Late, Stalls};
 use esker_types::Severity;
 use esker_types::condition::Spoken;
 use tokio_util::sync::CancellationToken;
@@ -18,14 +19,38 @@ const BEHIND: Duration = Duration::from_secs(900);
 
 /// Looks each second, until `cancel`.
 pub async fn watch(gateway: Arc<Gateway>, cancel: CancellationToken) {
-    let mut late = Late::default();
+    let (mut late, mut stalls) = (Late::default(), Stalls::default());
     loop {
-        let found = look(&gateway, &mut late);
+        let mut found = look(&gateway, &mut late);
+        found.extend(offline(&gateway, &mut stalls));
         gateway.telemetry.board.look("gateway", found);
         if cancel.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_none() {
             return;
         }
     }
+}
+
+/// Starts from the partitions that metadata assigns to this gateway, so that it also finds one that no shard has loaded.
+fn offline(gateway: &Gateway, stalls: &mut Stalls) -> Vec<Finding> {
+    let (now, session, view) = (gateway.clock.now(), gateway.cluster.session(), &gateway.cluster.view);
+    let assigned: Vec<_> = view.read(|state| {
+        let ours = state.partitions().filter(|p| p.owner.as_ref().is_some_and(|owner| Some(owner.session) == session));
+        ours.map(|partition| partition.id).collect()
+    });
+    let waiting = assigned.into_iter().filter_map(|id| {
+        let Some(handle) = gateway.storage.handles.get(id) else { return Some((id, Cause::NotLoaded, 0)) };
+        let news = handle.news();
+        let cause = match news.phase {
+            Phase::Idle => Cause::NotLoaded,
+            Phase::Recovering { .. } => Cause::Recovering,
+            Phase::Stopped { .. } => Cause::Stopped,
+            Phase::Ready { .. } => handle.waits(now).map(|_| Cause::Unacked)?,
+        };
+        Some((id, cause, news.high_watermark))
+    });
+    let stalled = stalls.look(now, waiting);
+    gateway.telemetry.metrics.offline_partitions.set(stalled.len() as i64);
+    view.read(|state| conditions::offline(state, Some(&gateway.config.node_name), &stalled))
 }
 
 fn look(gateway: &Gateway, late: &mut Late) -> Vec<Finding> {

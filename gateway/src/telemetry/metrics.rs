@@ -22,6 +22,7 @@ pub fn label(text: &str) -> String {
 #[derive(Clone, Debug)]
 pub struct Metrics {
     pub partitions: Gauge,
+    pub offline_partitions: Gauge,
     pub connections: Gauge,
     pub connections_refused: Counter,
     pub streams: Gauge,
@@ -137,6 +138,7 @@ impl Metrics {
             objects_deleted "objects_deleted" "Objects and pages deleted from the bucket";
             objects_swept "objects_swept" "Objects and pages that nothing reached, deleted by the sweep";
             scrubbed_bytes "scrubbed_bytes" "Bytes that the scrub read from the bucket and verified";
+            offline_partitions "offline_partitions" "Partitions led by this gateway that have been in recovery, stopped or without acks for 3 s or more";
             unreadable_objects "unreadable_objects" "Objects, blocks and manifest pages of this gateway's partitions that are known to be missing or corrupt";
             object_reads "object_reads" "Blocks of objects read for clients";
             object_read_failures "object_read_failures" "Blocks of objects that could not be read";
@@ -169,6 +171,7 @@ impl Metrics {
     pub fn unregistered() -> Self {
         Self {
             partitions: Gauge::default(),
+            offline_partitions: Gauge::default(),
             connections: Gauge::default(),
             connections_refused: Counter::default(),
             streams: Gauge::default(),

@@ -1,6 +1,5 @@
 //! One role in a process, from its configuration file.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -11,7 +10,7 @@ use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
 use super::about::Process;
-use super::certificates::watch;
+use super::certificates::Certificates;
 use super::console;
 use super::files::{BookieFile, GatewayFile, MetadataFile};
 use super::metadata_client::{follow_certificates, links, metadata_store};
@@ -50,10 +49,10 @@ pub async fn metadata(configured: Configured<MetadataFile>) -> Result<()> {
     tokio::spawn(follow_certificates(network.clone(), file.node.clone(), cancel.clone()));
     let mut registry = Registry::default();
     let deps = esker_metadata::Deps { network, registry: &mut registry, cancel: cancel.clone(), birth: None };
-    let (certificates, name) = (certificates(&file.node), file.metadata.node_name.clone());
+    let (certificates, name) = (Certificates::of_node(&file.node), file.metadata.node_name.clone());
     let server = Arc::new(esker_metadata::Server::start(file.metadata, deps).await?);
     let (ready, board) = (server.clone(), server.conditions().clone());
-    tokio::spawn(watch(certificates, name, board.clone(), cancel));
+    certificates.watch(name, board.clone(), &mut registry, cancel);
     door.tell(registry, vec![("metadata", Box::new(move || ready.ready()))], vec![board]);
     process::ready();
     let ended = until_stopped(&door, server.failed()).await;
@@ -73,13 +72,13 @@ pub async fn bookie(configured: Configured<BookieFile>) -> Result<()> {
     Process::new(settings, recent, door.clone()).answer_on(&network);
     let mut registry = Registry::default();
     let deps = esker_bookie::Deps { network, store, registry: &mut registry, cancel: cancel.clone(), hooks: None };
-    let (certificates, name) = (certificates(&file.node), file.bookie.node_name.clone());
+    let (certificates, name) = (Certificates::of_node(&file.node), file.bookie.node_name.clone());
     // A bookie waits for the metadata quorum as long as it takes: a signal must end that wait too.
     let starting = esker_bookie::Server::start(file.bookie, deps);
     let Some(server) = started(starting, &door, &cancel).await? else { return Ok(()) };
     let server = Arc::new(server);
     let (ready, board) = (server.clone(), server.conditions().clone());
-    tokio::spawn(watch(certificates, name, board.clone(), cancel));
+    certificates.watch(name, board.clone(), &mut registry, cancel);
     door.tell(registry, vec![("bookie", Box::new(move || ready.ready()))], vec![board]);
     process::ready();
     let ended = until_stopped(&door, server.failed()).await;
@@ -101,25 +100,21 @@ pub async fn gateway(configured: Configured<GatewayFile>) -> Result<()> {
     let mut registry = Registry::default();
     let view = View::follow(store.as_ref(), cancel.clone());
     let deps = esker_gateway::Deps { network, store, view, registry: &mut registry, cancel: cancel.clone() };
-    let (name, own) = (file.gateway.node_name.clone(), file.gateway.quic.cert.clone());
-    let certificates = certificates(&file.node).into_iter().chain([own]).collect();
+    let name = file.gateway.node_name.clone();
+    let certificates = Certificates::of_node(&file.node).with_gateway(&file.gateway);
     let starting = esker_gateway::Server::start(file.gateway, deps);
     let Some(server) = started(starting, &door, &cancel).await? else { return Ok(()) };
     if let Some(console) = console {
         console.serve(&server, cancel.clone())?;
     }
     let (ready, board) = (server.readiness(), server.conditions().clone());
-    tokio::spawn(watch(certificates, name, board.clone(), cancel.clone()));
+    certificates.watch(name, board.clone(), &mut registry, cancel.clone());
     door.tell(registry, vec![("gateway", Box::new(ready))], vec![board]);
     process::ready();
     let ended = until_stopped(&door, server.failed()).await;
     server.stop().await;
     cancel.cancel();
     ended
-}
-
-fn certificates(node: &NodeConfig) -> Vec<PathBuf> {
-    node.tls.iter().map(|tls| tls.cert.clone()).collect()
 }
 
 /// Why a node that needs metadata is not up yet: it waits for that, or does `work` after it.

@@ -1,7 +1,7 @@
 //! All roles in one process: the same servers as in a cluster, joined by links inside the process.
 
 use std::fs::{File, TryLockError};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
@@ -17,7 +17,7 @@ use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
 use super::about::Process;
-use super::certificates::watch;
+use super::certificates::Certificates;
 use super::console;
 use super::files::StandaloneFile;
 use super::metadata_client::{boot_id, metadata_store, tls};
@@ -33,7 +33,6 @@ use crate::logging;
 pub const METADATA_LINK: &str = "inproc:metadata";
 const GATEWAY_LINK: &str = "inproc:gateway";
 /// Below the data folder.
-const GATEWAY_CERTIFICATE: &str = "tls/gateway.pem";
 const AUTHORITY: &str = "tls/ca.pem";
 /// What Kafka's own test suites expect of a broker that creates topics by itself.
 const AUTO_CREATED_PARTITIONS: u32 = 4;
@@ -67,7 +66,7 @@ pub async fn standalone(args: Standalone) -> Result<()> {
         eprintln!("to see what is in it, open http://{} in a browser", door.address());
     }
     eprintln!("data and certificates are in {}; stop with Ctrl-C", args.data.display());
-    roles.run(&door, args.data.join(GATEWAY_CERTIFICATE)).await
+    roles.run(&door).await
 }
 
 /// One process per data folder. The lock goes with the process, however it ends.
@@ -133,7 +132,7 @@ impl Roles {
     }
 
     /// Until a signal or a failure; then stops in reverse order.
-    async fn run(self, door: &Door, certificate: PathBuf) -> Result<()> {
+    async fn run(self, door: &Door) -> Result<()> {
         let Self { metadata, bookies, gateway, registry, cancel } = self;
         let mut ready: Vec<(&'static str, Readiness)> = vec![("gateway", Box::new(gateway.readiness()))];
         for bookie in bookies.clone() {
@@ -141,7 +140,6 @@ impl Roles {
         }
         let server = metadata.clone();
         ready.push(("metadata", Box::new(move || server.ready())));
-        tokio::spawn(watch(vec![certificate], "gateway".to_owned(), gateway.conditions().clone(), cancel.clone()));
         let boards = bookies.iter().map(|bookie| bookie.conditions().clone());
         let boards = boards.chain([metadata.conditions().clone(), gateway.conditions().clone()]);
         door.tell(registry, ready, boards.collect());
@@ -248,8 +246,11 @@ async fn start_gateway(
     let network = inside.certified(Role::Gateway, &config.node_name, Some(tls(&paths)?));
     let store = inside.store(&network)?;
     let view = View::follow(store.as_ref(), cancel.child_token());
-    let deps = esker_gateway::Deps { network, store, view, registry, cancel: cancel.child_token() };
-    Ok(Gateway::start(config, deps).await?)
+    let certificates = Certificates::default().with("node.tls.ca", &paths.ca).with_gateway(&config);
+    let deps = esker_gateway::Deps { network, store, view, registry: &mut *registry, cancel: cancel.child_token() };
+    let gateway = Gateway::start(config, deps).await?;
+    certificates.watch("gateway".to_owned(), gateway.conditions().clone(), registry, cancel.clone());
+    Ok(gateway)
 }
 
 /// One bucket for old segments and for copies of the metadata.

@@ -8,6 +8,7 @@ pub enum Code {
     WritesBlocked,
     QuorumLost,
     NoOwner,
+    PartitionOffline,
     LastCopy,
     ObjectUnreadable,
     Superseded,
@@ -16,6 +17,7 @@ pub enum Code {
     Certificate,
     NoSpare,
     NodeGone,
+    UnderReplicated,
     DiskFilling,
     BucketBehind,
     BackupOld,
@@ -51,7 +53,7 @@ const fn secs(n: u64) -> Duration {
 const MINUTE: u64 = 60;
 
 /// In the order of [`Code`].
-const CATALOGUE: [Entry; 19] = [
+const CATALOGUE: &[Entry] = &[
     Entry {
         code: Code::WritesBlocked,
         name: "writes-blocked",
@@ -81,6 +83,17 @@ const CATALOGUE: [Entry; 19] = [
         harm: "they can't be written or read",
         next: "Start gateways",
         begins_after: secs(10),
+        ends_after: secs(2),
+    },
+    Entry {
+        code: Code::PartitionOffline,
+        name: "partition-offline",
+        severity: Page,
+        title: "PARTITIONS OFFLINE",
+        harm: "their producers or consumers wait, then fail",
+        next: "Start the nodes that are down",
+        // With 2 s to find a dead leader and 3 s to find a stall at the next one, it pages within 15 s.
+        begins_after: secs(5),
         ends_after: secs(2),
     },
     Entry {
@@ -138,9 +151,9 @@ const CATALOGUE: [Entry; 19] = [
         code: Code::Certificate,
         name: "certificate",
         severity: Warn,
-        title: "Certificate ends",
-        harm: "after it nobody talks to the node",
-        next: "Issue a new one with `esker tls issue`: the node takes it within 10 s",
+        title: "Certificate expires",
+        harm: "TLS handshakes that use it fail after it expires",
+        next: "Replace the file; `esker tls issue` creates a node certificate",
         begins_after: secs(0),
         ends_after: secs(0),
     },
@@ -163,6 +176,17 @@ const CATALOGUE: [Entry; 19] = [
         next: "Start it again",
         begins_after: secs(MINUTE),
         ends_after: secs(2),
+    },
+    Entry {
+        code: Code::UnderReplicated,
+        name: "under-replicated",
+        severity: Warn,
+        title: "Under-replicated partitions",
+        harm: "they survive fewer failures than their replication factor allows",
+        next: "Start the bookies that are down, or add bookies to the zones that have none",
+        // The replicas of a silent bookie are recreated after 10 min.
+        begins_after: secs(15 * MINUTE),
+        ends_after: secs(5),
     },
     Entry {
         code: Code::DiskFilling,

@@ -20,15 +20,17 @@ pub fn quorum(silence: Duration) -> Option<Finding> {
     (silence >= SILENCE_MAX).then(|| Finding::new(Code::QuorumLost, "metadata", what))
 }
 
-/// The certificate of `node` in `file` is good for so many `seconds` more.
-pub fn certificate(node: &str, file: &str, seconds: i64) -> Option<Finding> {
-    let left = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-    let what = match left.is_zero() {
-        true => format!("{file} of {node} is not valid any more"),
-        false => format!("{file} of {node} is good for {} more", Spoken(left)),
-    };
-    let severity = if seconds <= CERTIFICATE_PAGES * DAY { Severity::Page } else { Severity::Warn };
-    (seconds <= CERTIFICATE_WARNS * DAY).then(|| Finding::new(Code::Certificate, node, what).severity(severity))
+/// `files` are the certificate and CA files of `node`, each with the seconds until it expires. The finding names all that
+/// expire soon, the first to expire first.
+pub fn certificates(node: &str, mut files: Vec<(String, i64)>) -> Option<Finding> {
+    files.retain(|(_, seconds)| *seconds <= CERTIFICATE_WARNS * DAY);
+    files.sort_by_key(|(_, seconds)| *seconds);
+    let severity = if files.first()?.1 <= CERTIFICATE_PAGES * DAY { Severity::Page } else { Severity::Warn };
+    let parts = files.iter().map(|(file, seconds)| match u64::try_from(*seconds) {
+        Ok(left @ 1..) => format!("{file} of {node} expires in {}", Spoken(Duration::from_secs(left))),
+        _ => format!("{file} of {node} has expired"),
+    });
+    Some(Finding::new(Code::Certificate, node, parts.collect::<Vec<_>>().join("; ")).severity(severity))
 }
 
 #[cfg(test)]
@@ -37,11 +39,17 @@ mod tests {
 
     #[test]
     fn a_certificate_warns_three_weeks_before_its_end_and_pages_three_days() {
-        let told = |days: i64| certificate("b1", "b1.pem", days * DAY).map(|finding| (finding.severity, finding.what));
+        let both = |days: i64, ca: i64| {
+            let files = vec![("b1.pem".to_owned(), days * DAY), ("ca.pem".to_owned(), ca * DAY)];
+            certificates("b1", files).map(|finding| (finding.severity, finding.what))
+        };
+        let what = "ca.pem of b1 expires in 2 days; b1.pem of b1 expires in 9 days";
+        assert_eq!(both(9, 2), Some((Severity::Page, what.to_owned())));
+        let told = |days: i64| both(days, 365);
         assert_eq!(told(22), None);
-        assert_eq!(told(21), Some((Severity::Warn, "b1.pem of b1 is good for 21 days more".to_owned())));
-        assert_eq!(told(3), Some((Severity::Page, "b1.pem of b1 is good for 3 days more".to_owned())));
-        assert_eq!(told(-1), Some((Severity::Page, "b1.pem of b1 is not valid any more".to_owned())));
+        assert_eq!(told(21), Some((Severity::Warn, "b1.pem of b1 expires in 21 days".to_owned())));
+        assert_eq!(told(3), Some((Severity::Page, "b1.pem of b1 expires in 3 days".to_owned())));
+        assert_eq!(told(-1), Some((Severity::Page, "b1.pem of b1 has expired".to_owned())));
     }
 
     #[test]

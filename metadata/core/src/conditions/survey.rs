@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use esker_types::{BookieId, InstanceId, PartitionId, SegmentId};
 
 use super::cluster::{lives, names};
+use super::health::{Bookies, Health};
 use super::{Code, Finding};
 use crate::records::{BookieState, ClosedSegment, PartitionRecord};
 use crate::state::State;
@@ -42,6 +43,7 @@ pub struct Tally {
     away: BTreeSet<BookieId>,
     /// Bytes of copies that the bucket has too.
     spare_bytes: BTreeMap<BookieId, u64>,
+    health: Health,
 }
 
 impl Survey {
@@ -49,7 +51,7 @@ impl Survey {
     pub fn step(&mut self, state: &State, rows: usize) -> Option<Tally> {
         let live: Vec<(InstanceId, BookieId)> =
             state.bookies().filter(|bookie| lives(state, bookie)).map(|bookie| (bookie.instance, bookie.id)).collect();
-        let mut left = rows;
+        let (mut left, mut bookies) = (rows, Bookies::of(state));
         if let At::Partition(from) = self.at {
             for partition in state.partitions_from(from) {
                 if left == 0 {
@@ -57,6 +59,7 @@ impl Survey {
                     return None;
                 }
                 self.counted.partition(state, partition);
+                self.counted.health.partition(state, &mut bookies, partition);
                 left -= 1;
             }
             self.at = At::Segment(SegmentId { partition: PartitionId(0), n: 0 });
@@ -68,6 +71,7 @@ impl Survey {
                     return None;
                 }
                 self.counted.segment(segment, &live);
+                self.counted.health.segment(state, &bookies, segment);
                 left -= 1;
             }
         }
@@ -104,9 +108,18 @@ impl Tally {
         self.spare_bytes.get(&bookie).copied().unwrap_or(0)
     }
 
+    pub fn offline_partitions(&self) -> usize {
+        self.health.offline.len()
+    }
+
+    pub fn under_replicated_partitions(&self) -> usize {
+        self.health.under_replicated.len()
+    }
+
     /// What the count means now.
     pub fn findings(&self, state: &State) -> Vec<Finding> {
         let mut found: Vec<Finding> = self.writes_blocked(state).into_iter().collect();
+        found.extend(self.health.findings(state));
         if self.ownerless > 0 {
             let what = format!("{} not served by any gateway", many(self.ownerless, "partition"));
             found.push(Finding::new(Code::NoOwner, "partitions", what));

@@ -25,3 +25,4 @@ mod tenants;
 mod topics;
 mod users;
 mod world;
+mod zones;
