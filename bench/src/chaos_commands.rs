@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail};
 use esker_bench::chaos::hosts::{Inside, inside};
 use esker_bench::chaos::{self, Report, Setup};
 use esker_bench::cluster::find_esker;
+use esker_bench::cluster::zones::Zones;
 
 use crate::args::ChaosArgs;
 use crate::tier_commands::empty_folder;
@@ -30,7 +31,7 @@ pub async fn run(args: ChaosArgs) -> Result<()> {
         folder: folder.clone(),
         esker: find_esker(args.own.esker)?,
         metadata: args.metadata,
-        bookies: args.bookies,
+        bookies: if args.zones.is_empty() { args.bookies } else { args.zones.len() },
         gateways: args.gateways,
         partitions: args.partitions,
         record_bytes: args.record_bytes.max(esker_bench::record::HEAD),
@@ -39,6 +40,8 @@ pub async fn run(args: ChaosArgs) -> Result<()> {
         faults: args.faults,
         seed: args.seed,
         settings: args.own.sets,
+        zones: Zones::new(&args.zones),
+        outage: args.outage,
     };
     let seen = format!("what there is to see is in {}", folder.display());
     let report = chaos::run(setup).await.with_context(|| format!("seed {}: {seen}", args.seed))?;
@@ -61,6 +64,12 @@ fn print(report: &Report) {
         "{acked} records acknowledged, {unknown} of unknown fate, {read} read back, {followed} followed at the tail"
     );
     println!("every partition took records {well_after_ms} ms after the last fault");
+    for loss in &report.zone_losses {
+        let how = if loss.partitioned { "cut off" } else { "killed" };
+        let writable = loss.writable_after_ms.map_or("not writable".to_owned(), |ms| format!("writable after {ms} ms"));
+        println!("zone {} {how} after a restart of {}: {writable}", loss.zone, loss.restarted);
+    }
+    println!("{} stalls of 15 s were named by a paging condition", report.paged);
     match report.anomalies.is_empty() {
         true => println!("0 anomalies"),
         false => report.anomalies.iter().for_each(|(name, fault)| {

@@ -109,6 +109,13 @@ pub struct ChaosArgs {
     /// Of what is chosen at random
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
+    /// Start one bookie in each of these zones, such as a,a,b,c. With three zones or more, each is killed and then cut off after the
+    /// other faults, and every partition must be writable within 10 s
+    #[arg(long, value_delimiter = ',', conflicts_with = "bookies")]
+    pub zones: Vec<String>,
+    /// Stop all writes twice at the end, for 21 s each, to check that a paging condition names every partition
+    #[arg(long)]
+    pub outage: bool,
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub partitions: u32,
     #[arg(long, default_value_t = 512)]

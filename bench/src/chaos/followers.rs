@@ -7,6 +7,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::pager::Progress;
 use crate::check::Fault;
 use crate::record;
 
@@ -30,11 +31,12 @@ pub struct Verdict {
 }
 
 impl Followers {
-    pub fn start(client: &Client, topic: &str, partitions: u32) -> Self {
+    pub fn start(client: &Client, topic: &str, partitions: u32, progress: &Progress) -> Self {
         let (stop, mut tasks) = (watch::Sender::new(false), JoinSet::new());
         for partition in 0..partitions {
             let (client, topic, stopped) = (client.clone(), topic.to_owned(), stop.subscribe());
-            tasks.spawn(async move { (partition, follow(client, topic, partition, stopped).await) });
+            let progress = progress.clone();
+            tasks.spawn(async move { (partition, follow(client, topic, partition, progress, stopped).await) });
         }
         Self { stop, tasks }
     }
@@ -51,7 +53,13 @@ impl Followers {
     }
 }
 
-async fn follow(client: Client, topic: String, partition: u32, mut stopped: watch::Receiver<bool>) -> Log {
+async fn follow(
+    client: Client,
+    topic: String,
+    partition: u32,
+    progress: Progress,
+    mut stopped: watch::Receiver<bool>,
+) -> Log {
     let mut log = Log::new();
     while !*stopped.borrow() {
         let from = log.last().map_or(0, |(offset, _)| offset + 1);
@@ -65,6 +73,7 @@ async fn follow(client: Client, topic: String, partition: u32, mut stopped: watc
             let Some(Ok(fetched)) = next else { break };
             let Ok(records) = fetched.records() else { break };
             for record in records.flatten() {
+                progress.note(partition);
                 log.push((record.offset, record::verify(record.value.as_deref().unwrap_or_default())));
             }
         }

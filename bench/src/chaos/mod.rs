@@ -5,6 +5,8 @@ mod clock;
 mod faults;
 mod followers;
 pub mod hosts;
+mod outages;
+mod pager;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -19,7 +21,10 @@ use self::clock::Clock;
 use self::faults::Kind;
 use self::followers::{Followers, Log, judge};
 use self::hosts::Hosts;
+use self::outages::{WRITABLE_WITHIN, ZoneLoss};
+use self::pager::{Pager, Pages, Progress};
 use crate::check::{Checker, Fault};
+use crate::cluster::zones::Zones;
 use crate::cluster::{Cluster, Place, Places, Spec};
 use crate::dice::Dice;
 use crate::workload::{Load, Running};
@@ -50,6 +55,10 @@ pub struct Setup {
     pub faults: usize,
     pub seed: u64,
     pub settings: Vec<String>,
+    /// With three zones or more, each is lost twice after the other faults.
+    pub zones: Zones,
+    /// Stop all writes twice at the end, for long enough that a condition must page.
+    pub outage: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -67,6 +76,9 @@ pub struct Report {
     pub followed: u64,
     /// Until every partition took records again after the last fault.
     pub well_after_ms: u64,
+    pub zone_losses: Vec<ZoneLoss>,
+    /// Stalls of 15 s or more that a paging condition named.
+    pub paged: u64,
     /// Broken promises by name.
     pub anomalies: BTreeMap<String, Fault>,
 }
@@ -119,7 +131,9 @@ pub async fn run(setup: Setup) -> Result<Report> {
         producer: ProducerConfig::default(),
     };
     let mut load = Running::start(&client, load);
-    let followers = Followers::start(&client, TOPIC, setup.partitions);
+    let (progress, pages) = (Progress::new(setup.partitions), Pages::of(&world.cluster));
+    let followers = Followers::start(&client, TOPIC, setup.partitions, &progress);
+    let pager = Pager::start(pages.clone(), TOPIC, progress);
 
     let kinds: Vec<Kind> =
         faults::ALL.into_iter().filter(|kind| *kind != Kind::ClockJump || !world.clocks.is_empty()).collect();
@@ -133,6 +147,10 @@ pub async fn run(setup: Setup) -> Result<Report> {
         *landed.entry(kind).or_default() += 1;
         struck.push((kind, what));
     }
+    let (zone_losses, unwritable) = lose_zones(&mut world, &setup.zones, &mut load, &mut dice).await?;
+    if setup.outage {
+        outages::stop_writes(&mut world, &mut load).await.context("outage")?;
+    }
     for node in world.nodes() {
         if !world.runs(&node) {
             bail!("{node} has ended by itself, see its log; there was {struck:?}");
@@ -142,6 +160,11 @@ pub async fn run(setup: Setup) -> Result<Report> {
     let well = timeout(PATIENCE, load.acked_after(healed)).await;
     well.with_context(|| format!("some partition takes no records {PATIENCE:?} after the last of {struck:?}"))??;
     let well_after_ms = u64::try_from(healed.elapsed().as_millis())?;
+    let lingering = pages.clear(healed).await;
+    let paging = pager.stop().await?;
+    if setup.outage && paging.paged + paging.unpaged.count == 0 {
+        bail!("the outages stalled no partition for long enough to check the conditions");
+    }
 
     let promises = load.stop().await?;
     let (mut checker, mut logs) = (Checker::new(promises), Vec::new());
@@ -159,7 +182,13 @@ pub async fn run(setup: Setup) -> Result<Report> {
         judge(&mut given, partition, seen, log);
     }
     let kept = checker.finish();
-    let broken = kept.faults().into_iter().chain(given.faults()).filter(|(_, fault)| fault.count > 0);
+    let operational = [
+        ("not writable 10 s after the loss of a zone", &unwritable),
+        ("stalled for 15 s without a page", &paging.unpaged),
+        ("paging 60 s after the last fault", &lingering),
+    ];
+    let broken =
+        kept.faults().into_iter().chain(given.faults()).chain(operational).filter(|(_, fault)| fault.count > 0);
     let anomalies = broken.map(|(name, fault)| (name.to_owned(), fault.clone())).collect();
     world.cluster.stop_all().await?;
     for bookie in world.cluster.ids("bookie") {
@@ -175,8 +204,30 @@ pub async fn run(setup: Setup) -> Result<Report> {
         read: kept.read,
         followed: given.followed,
         well_after_ms,
+        zone_losses,
+        paged: paging.paged,
         anomalies,
     })
+}
+
+/// Kills each zone in turn, then cuts each one off. Also returns the losses after which writes resumed too late.
+async fn lose_zones(
+    world: &mut World,
+    zones: &Zones,
+    load: &mut Running,
+    dice: &mut Dice,
+) -> Result<(Vec<ZoneLoss>, Fault)> {
+    let (mut losses, mut late) = (Vec::new(), Fault::default());
+    let names = Some(zones.names()).filter(|names| names.len() >= 3).unwrap_or_default();
+    for (partitioned, zone) in [false, true].into_iter().flat_map(|how| names.iter().map(move |zone| (how, zone))) {
+        let lost = outages::lose_zone(world, zones, zone, partitioned, load, dice).await;
+        let lost = lost.with_context(|| format!("loss of zone {zone}"))?;
+        if lost.writable_after_ms.is_none_or(|ms| Duration::from_millis(ms) > WRITABLE_WITHIN) {
+            late.add(|| format!("{lost:?}"));
+        }
+        losses.push(lost);
+    }
+    Ok((losses, late))
 }
 
 /// Hosts, small disks and clocks, and the cluster on them.
@@ -207,13 +258,14 @@ async fn build(setup: &Setup) -> Result<(World, Vec<String>)> {
             hosts::run(&format!("mount -t tmpfs -o size={DISK} none {}", disk.display()))?;
         }
     }
+    let settings = SETTINGS.iter().map(|text| (*text).to_owned()).chain(setup.zones.settings(setup.gateways));
     let spec = Spec {
         metadata: setup.metadata,
         bookies: setup.bookies,
         gateways: setup.gateways,
         data,
         esker: setup.esker.clone(),
-        settings: SETTINGS.iter().map(|text| (*text).to_owned()).chain(setup.settings.iter().cloned()).collect(),
+        settings: settings.chain(setup.settings.iter().cloned()).collect(),
     };
     let cluster = Cluster::start_at(spec, &places).await?;
     Ok((World { cluster, hosts, clocks, folder: setup.folder.clone() }, skipped))

@@ -133,7 +133,10 @@ pub fn role(spec: &Spec, layout: &Layout, role: &RoleLayout) -> Result<RoleProce
     let mut config = configuration(spec, layout, role, &process);
     for setting in &spec.settings {
         let (key, value) = setting.split_once('=').with_context(|| format!("{setting}: write role.key=value"))?;
-        let path: Vec<&str> = key.split('.').collect();
+        let mut path: Vec<&str> = key.split('.').collect();
+        if path[0] == role.id {
+            path[0] = &role.role;
+        }
         if path[0] == role.role || path[0] == "node" {
             insert(&mut config, &path, value)?;
         }

@@ -7,6 +7,7 @@ mod places;
 pub mod ports;
 pub mod process;
 mod start;
+pub mod zones;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -32,7 +33,8 @@ pub struct Spec {
     pub data: PathBuf,
     /// The `esker` program; see [`find_esker`].
     pub esker: PathBuf,
-    /// Extra `role.key=value` settings, for example `bookie.journal.group-bytes=1MiB`.
+    /// Extra `role.key=value` settings, for example `bookie.journal.group-bytes=1MiB`. With a node's id in place of
+    /// the role, as in `bookie-2.zone=b`, a setting is for that node alone.
     pub settings: Vec<String>,
 }
 
