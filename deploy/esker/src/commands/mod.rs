@@ -34,6 +34,7 @@ pub mod topic;
 pub mod user;
 pub mod voters;
 pub mod wait_for_dns;
+mod zones;
 
 use esker_program::{lines, parse, record};
 

@@ -4,7 +4,7 @@ use anyhow::{Result, anyhow};
 use esker_client::native::{BookieStatus, GatewayStatus};
 use serde_json::{Value, json};
 
-use super::{connect, drain, force_close, table, top};
+use super::{connect, drain, force_close, table, top, zones};
 use crate::args::{BookieAdmin, GatewayAdmin, NodeAdmin};
 
 pub async fn bookie(command: BookieAdmin) -> Result<()> {
@@ -28,7 +28,8 @@ pub async fn bookie(command: BookieAdmin) -> Result<()> {
                 ]);
             }
             if !output.json {
-                table::print(&["ID", "NAME", "ADDRESS", "STATE", "SEGMENTS", "FREE", "VERSION", "FULL-IN"], &rows);
+                let head = ["ID", "NAME", "ADDRESS", "STATE", "SEGMENTS", "FREE", "VERSION", "FULL-IN"];
+                zones::print_table(&head, rows, status.bookies.iter().map(|b| b.zone.as_str()));
             }
         }
         BookieAdmin::Drain { id, undo, wait, connect, output } => {
@@ -122,7 +123,8 @@ pub async fn gateway(command: GatewayAdmin) -> Result<()> {
                 ]);
             }
             if !output.json {
-                table::print(&["ID", "NAME", "ADDRESSES", "KAFKA", "STATE", "PARTITIONS", "VERSION"], &rows);
+                let head = ["ID", "NAME", "ADDRESSES", "KAFKA", "STATE", "PARTITIONS", "VERSION"];
+                zones::print_table(&head, rows, status.gateways.iter().map(|g| g.zone.as_str()));
             }
         }
         GatewayAdmin::Drain { name, undo, connect } => {

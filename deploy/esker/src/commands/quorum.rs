@@ -228,7 +228,12 @@ async fn status(connect: &crate::args::Connect, json: bool) -> Result<()> {
             format!("{} partitions", g.partitions),
         ]);
     }
-    table::print(&["ROLE", "NAME", "STATE", "ADDRESS", "HAS"], &rows);
+    let zones = status.metadata.iter().map(|_| "").chain(status.bookies.iter().map(|b| b.zone.as_str()));
+    let zones = zones.chain(status.gateways.iter().map(|g| g.zone.as_str()));
+    super::zones::print_table(&["ROLE", "NAME", "STATE", "ADDRESS", "HAS"], rows, zones);
+    if let Some(summary) = super::zones::summary(&status.bookies) {
+        println!("{summary}");
+    }
     for warning in &status.warnings {
         println!("warning: {warning}");
     }
