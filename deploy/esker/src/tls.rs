@@ -60,7 +60,10 @@ impl Authority {
         fs::create_dir_all(folder).with_context(|| format!("can't create {}", folder.display()))?;
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, format!("Esker cluster {cluster}"));
+        // During a rotation clients trust two CAs of one cluster, and OpenSSL looks a CA up by its subject.
+        let digest = ring::digest::digest(&ring::digest::SHA256, key.public_key_raw());
+        let suffix = digest.as_ref().iter().take(4).fold(0u32, |number, byte| (number << 8) | u32::from(*byte));
+        params.distinguished_name.push(DnType::CommonName, format!("Esker cluster {cluster} CA {suffix:08x}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         validity(&mut params, CA_YEARS);
@@ -95,7 +98,7 @@ impl Authority {
     /// Issues a certificate for a node or client. Role and name travel as `esker://CLUSTER/ROLE/NAME`.
     pub fn issue(&self, role: &str, name: &str, hosts: &[String], into: &Path) -> Result<Issued> {
         let ca_key = KeyPair::from_pem(&read(&self.key_path())?).context("the authority's key does not parse")?;
-        let issuer = Issuer::from_ca_cert_pem(&read(&self.certificate_path())?, ca_key)
+        let issuer = Issuer::from_ca_cert_der(&self.own_certificate()?, ca_key)
             .context("the authority's certificate does not parse")?;
         let mut params =
             CertificateParams::new(hosts.to_vec()).context("a --san is neither a host name nor an address")?;
@@ -106,6 +109,9 @@ impl Authority {
             .push(SanType::URI(identity.as_str().try_into().context("the name does not fit a URI")?));
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        // Strict verifiers require key identifiers. rcgen writes the subject's only together with basic constraints.
+        params.use_authority_key_identifier_extension = true;
+        params.is_ca = IsCa::ExplicitNoCa;
         validity(&mut params, LEAF_YEARS);
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &issuer)?;
@@ -119,6 +125,20 @@ impl Authority {
         Ok(issued)
     }
 
+    /// The certificate that belongs to the CA's key. During a rotation `ca.pem` also holds that of another CA.
+    fn own_certificate(&self) -> Result<CertificateDer<'static>> {
+        let (pem, key) = (self.certificate_path(), self.key_path());
+        let certificates =
+            esker_text::pem::certificates(&pem).with_context(|| format!("cannot read {}", pem.display()))?;
+        let private = esker_text::pem::private_key(&key).with_context(|| format!("cannot read {}", key.display()))?;
+        let provider = rustls::crypto::ring::default_provider();
+        let matches = |certificate: &CertificateDer<'static>| {
+            CertifiedKey::from_der(vec![certificate.clone()], private.clone_key(), &provider).is_ok()
+        };
+        let found = certificates.into_iter().find(matches);
+        found.with_context(|| format!("no certificate in {} belongs to the CA key {}", pem.display(), key.display()))
+    }
+
     /// Whether the certificate `name` in the authority's folder is of this authority, fits its key, is good for a while
     /// and for all `hosts`; if not, why.
     pub fn check(&self, name: &str, hosts: &[String]) -> Result<()> {
@@ -128,7 +148,7 @@ impl Authority {
         let provider = rustls::crypto::ring::default_provider();
         CertifiedKey::from_der(vec![leaf.clone()], key, &provider).context("not for its key")?;
         let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(read(&self.certificate_path())?.as_bytes())?)?;
+        roots.add(self.own_certificate()?)?;
         let later =
             UnixTime::since_unix_epoch(std::time::Duration::from_secs(UnixTime::now().as_secs() + SPARE_SECONDS));
         let (leaf, algorithms) = (ParsedCertificate::try_from(&leaf)?, provider.signature_verification_algorithms.all);
@@ -176,6 +196,30 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn two_cas_of_one_cluster_are_distinguishable() {
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let [old, new] =
+            ["old", "new"].map(|name| Authority::create(&directory.path().join(name), "test").expect("created"));
+        let [old_pem, new_pem] = [&old, &new].map(|ca| read(&ca.certificate_path()).expect("written"));
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates([&old, &new].map(|ca| ca.own_certificate().expect("its own")));
+        assert_ne!(roots.roots[0].subject, roots.roots[1].subject);
+
+        fs::write(new.certificate_path(), format!("{old_pem}{new_pem}")).expect("written");
+        let issued = new.issue("gateway", "g", &["localhost".to_owned()], &new.folder).expect("issued");
+        fs::write(new.certificate_path(), &new_pem).expect("written");
+        new.check("g", &[]).expect("issued by the CA whose key it is, although that is second in the file");
+        let leaf = esker_text::pem::certificates(issued.certificate).expect("PEM").remove(0);
+        // The DER encodings of the OIDs 2.5.29.14 and 2.5.29.35.
+        for (extension, oid) in [("subject", [6, 3, 0x55, 0x1d, 14]), ("authority", [6, 3, 0x55, 0x1d, 35])] {
+            assert!(leaf.windows(oid.len()).any(|bytes| bytes == oid), "no {extension} key identifier");
+        }
+
+        fs::write(new.certificate_path(), old_pem).expect("written");
+        assert!(new.issue("gateway", "g", &[], &new.folder).is_err(), "the key belongs to no certificate");
+    }
 
     #[test]
     fn issues_for_a_role_and_keeps_keys_private() {

@@ -211,8 +211,10 @@ impl Server {
     fn follow_certificates(&self, certificates: Arc<ClientCertificates>) {
         let (gateway, endpoint) = (self.gateway.clone(), self.endpoint.clone());
         let files = gateway.config.quic.files();
+        let watched = certificates.clone();
         let renew =
             move || native::renew(&endpoint, &gateway.config.quic, &certificates).map_err(|error| error.to_string());
+        self.tasks.spawn(native::follow_cluster_ca(watched, self.doors.clone(), renew.clone()));
         self.tasks.spawn(follow_files(files, self.doors.clone(), renew));
     }
 

@@ -1,5 +1,6 @@
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use esker_metadata_client::View;
@@ -8,6 +9,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use tokio_util::sync::CancellationToken;
 
 use crate::config::QuicConfig;
 use crate::config::principals::Names;
@@ -47,6 +49,11 @@ impl ClientCertificates {
         Ok(())
     }
 
+    /// The CAs that nodes trust. The pointer changes when the node reloads its certificates.
+    fn cluster_authorities(&self) -> Option<Arc<RootCertStore>> {
+        self.cluster.as_ref().map(TlsConfig::authorities)
+    }
+
     /// What clients are asked for: to show a certificate if they have one, or without any login to have one. None: nothing.
     pub fn wanted(&self) -> Result<Option<Arc<dyn ClientCertVerifier>>, String> {
         if !self.config.knows_callers() {
@@ -76,6 +83,28 @@ impl ClientCertificates {
             return Err("the certificate is not an admin certificate, and no CA in quic.client-ca issued it".to_owned());
         }
         self.names.of(leaf, view).map(Shown::User)
+    }
+}
+
+/// Calls `renew` whenever the node has reloaded the cluster's CAs, which admin certificates are verified against. The listener's own
+/// files need not change when they do.
+pub async fn follow_cluster_ca(
+    certificates: Arc<ClientCertificates>,
+    cancel: CancellationToken,
+    renew: impl Fn() -> Result<(), String>,
+) {
+    let Some(mut known) = certificates.cluster_authorities() else { return };
+    while cancel.run_until_cancelled(tokio::time::sleep(Duration::from_secs(1))).await.is_some() {
+        let Some(current) = certificates.cluster_authorities().filter(|current| !Arc::ptr_eq(current, &known)) else {
+            continue;
+        };
+        if let Err(reason) = renew() {
+            tracing::warn!(
+                reason,
+                "the native listener cannot reload its certificates; admin certificates of a new CA are rejected"
+            );
+        }
+        known = current;
     }
 }
 

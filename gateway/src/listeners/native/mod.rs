@@ -13,6 +13,6 @@ mod produce;
 mod read;
 mod welcome;
 
-pub use clients::ClientCertificates;
+pub use clients::{ClientCertificates, follow_cluster_ca};
 pub use connection::{Door, accept};
 pub use endpoint::{EndpointError, open, renew};
