@@ -16,7 +16,7 @@ use crate::args::{Check, Connect, Quorum};
 const ANSWER: Duration = Duration::from_secs(3);
 
 pub async fn run(args: Check) -> Result<()> {
-    let told = match by_gateway(&args.connect).await {
+    let told = match by_gateway(&args.connect).await? {
         Ok(conditions) => conditions,
         Err(gateways) => match by_metadata(&args.quorum).await {
             Ok(told) => conditions::merge(told.into_iter().chain([no_gateway(&args.connect)])),
@@ -64,15 +64,22 @@ pub fn as_json(condition: &ConditionInfo) -> serde_json::Value {
         "what": condition.what, "harm": condition.harm, "next": condition.next, "node": condition.node })
 }
 
-async fn by_gateway(to: &Connect) -> Result<Vec<ConditionInfo>, String> {
-    let client = connect::connect(to).await.map_err(|error| error.to_string())?;
-    match client.admin().check().await {
+/// The inner error says why no gateway responded. A gateway that rejects the caller's identity is running, so that is the outer error.
+async fn by_gateway(to: &Connect) -> Result<Result<Vec<ConditionInfo>, String>> {
+    let is_rejection = |error: &esker_client::Error| error.code() == Some(ErrorCode::NotAuthorized);
+    let client = match connect::connect(to).await {
+        Ok(client) => client,
+        Err(error) if error.downcast_ref().is_some_and(is_rejection) => return Err(error),
+        Err(error) => return Ok(Err(error.to_string())),
+    };
+    Ok(match client.admin().check().await {
+        Err(error) if is_rejection(&error) => return Err(error.into()),
         Ok(checked) => Ok(checked.conditions),
         Err(error) if error.code() == Some(ErrorCode::UnknownOpcode) => {
             Err("the gateway is of an older version, which does not know conditions: upgrade it".to_owned())
         }
         Err(error) => Err(error.to_string()),
-    }
+    })
 }
 
 /// What those of the metadata nodes say that answer; why none does.

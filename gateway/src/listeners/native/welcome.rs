@@ -17,6 +17,7 @@ use super::connection::{Client, Door};
 use super::frames::{FrameReader, FrameWriter, Ingress};
 use super::lane::Lane;
 use super::login::{self, Login};
+use crate::config::Rights;
 use crate::gateway::Gateway;
 use crate::security::Allowance;
 use crate::security::auth::Principal;
@@ -48,7 +49,8 @@ pub async fn welcome(door: &Door, connection: &quinn::Connection, lane: Lane) ->
     let first = reader.next_within(limit).await.map_err(|e| refuse(&e.to_string()))?;
     let frame = first.ok_or_else(|| refuse("the first stream ended without a Hello"))?.frame;
     let shown = certified(door, connection);
-    let greeted = check_hello(gateway, &frame, shown.is_some())
+    let greeted = check_enabled(gateway, shown.as_ref(), connection.remote_address())
+        .and_then(|()| check_hello(gateway, &frame, shown.is_some()))
         .and_then(|(ours, theirs)| Ok((ours, gateway.security.forwarded_address(&theirs)?, theirs.name)));
     let (answer, forwarded, name) = match greeted {
         Ok(greeted) => greeted,
@@ -130,6 +132,27 @@ fn certified(door: &Door, connection: &quinn::Connection) -> Option<Shown> {
     shown
         .inspect_err(|reason| door.gateway.security.certificate_rejected("quic", connection.remote_address(), reason))
         .ok()
+}
+
+/// Rejects the certificate of a disabled user in the response to its Hello, so that the client can report the reason.
+fn check_enabled(gateway: &Gateway, shown: Option<&Shown>, from: SocketAddr) -> Result<(), ErrorInfo> {
+    let (principal, name, remedy) = match shown {
+        None => return Ok(()),
+        Some(Shown::Admin(name)) => (
+            Principal::by_admin_certificate(name, from),
+            name,
+            "; if no other superuser is left, issue a certificate under another name with `esker tls issue --role admin`",
+        ),
+        Some(Shown::User(name)) => (Principal::user(name, None, from, Rights::Rules), name, ""),
+    };
+    if gateway.cluster.view.read(|state| principal.is_in(state)) {
+        return Ok(());
+    }
+    let reason = format!(
+        "user {name:?} is disabled or deleted: a superuser can run `esker user set NAME --disabled false`{remedy}"
+    );
+    gateway.security.certificate_rejected("quic", from, &reason);
+    Err(ErrorInfo::new(ErrorCode::NotAuthorized, reason))
 }
 
 /// Who the client is: nobody, by its certificate, or by its login; and until when.
