@@ -18,6 +18,8 @@ use crate::write::shard::Control;
 const PARALLEL: usize = 64;
 /// A stop does not wait longer for metadata than this: without it there is nothing to hand over.
 const METADATA_WAIT: Duration = Duration::from_secs(2);
+/// How often a handover that is still running checks whether it can succeed.
+const HANDOVER_CHECK: Duration = Duration::from_secs(1);
 /// Longest wait for segments to be closed; an open one costs the next owner a recovery and nothing else.
 const CLOSE_WAIT: Duration = Duration::from_secs(5);
 /// What is under way when the doors close may still be answered.
@@ -28,23 +30,29 @@ impl Server {
     /// tasks. Bounded by `drain-timeout` and a few seconds.
     pub async fn stop(self) {
         let deadline = Instant::now() + self.gateway.config.drain_timeout.0;
-        // From here on metadata gives us nothing more, and refuses a handover back to us. Ends with this boot.
-        let drain = Command::DrainGateway(DrainGateway { gateway: self.identity.0, draining: true });
-        self.tell_metadata(drain).await;
-        let left = tokio::time::timeout_at(deadline, self.hand_over_all()).await;
-        if left.is_err() {
-            tracing::warn!(
-                partitions = self.gateway.storage.handles.count(),
-                "stopping with partitions that could not be handed over in time"
-            );
+        // Without a metadata quorum no partition can move and no segment can close.
+        let has_quorum = self.announce_drain().await
+            && tokio::select! {
+                left = tokio::time::timeout_at(deadline, self.hand_over_all()) => {
+                    if left.is_err() {
+                        tracing::warn!(
+                            partitions = self.gateway.storage.handles.count(),
+                            "stopping with partitions that could not be handed over in time"
+                        );
+                    }
+                    true
+                }
+                has_quorum = self.until_handover_is_impossible() => has_quorum,
+            };
+        if has_quorum {
+            self.close_segments().await;
         }
-        self.close_segments().await;
         self.answer_all().await;
         self.doors.cancel();
         self.endpoint.close((ErrorCode::ShuttingDown as u32).into(), b"the gateway is stopping");
         let session = self.gateway.cluster.session();
         self.keeping.cancel();
-        if let Some(session) = session {
+        if let Some(session) = session.filter(|_| has_quorum) {
             // The name is free at once, and nobody waits for a time-out.
             self.tell_metadata(Command::ExpireSession(ExpireSession { session })).await;
         }
@@ -56,6 +64,24 @@ impl Server {
         let _ = tokio::time::timeout(Duration::from_millis(500), self.endpoint.wait_idle()).await;
         self.gateway.storage.replay_threads.stop();
         self.gateway.storage.offload_threads.stop();
+    }
+
+    /// From here on metadata assigns this gateway nothing, and rejects handovers to it, until it restarts. False: there is no quorum.
+    async fn announce_drain(&self) -> bool {
+        let drain = || Command::DrainGateway(DrainGateway { gateway: self.identity.0, draining: true });
+        // The second attempt outlasts an election.
+        self.tell_metadata(drain()).await || self.tell_metadata(drain()).await
+    }
+
+    /// Returns when the other gateways or the metadata quorum have stopped too, and whether there still is a quorum.
+    async fn until_handover_is_impossible(&self) -> bool {
+        loop {
+            tokio::time::sleep(HANDOVER_CHECK).await;
+            let has_quorum = self.announce_drain().await;
+            if !has_quorum || self.targets().is_empty() {
+                return has_quorum;
+            }
+        }
     }
 
     async fn hand_over_all(&self) {
@@ -102,13 +128,15 @@ impl Server {
         let _ = tokio::time::timeout(LAST_ANSWERS, self.gateway.admission.room.acquire_many(all)).await;
     }
 
-    async fn tell_metadata(&self, command: Command) {
+    /// False: metadata did not confirm it.
+    async fn tell_metadata(&self, command: Command) -> bool {
         let name = command.name();
         match tokio::time::timeout(METADATA_WAIT, self.gateway.cluster.store.propose(vec![command])).await {
-            Ok(Ok(_)) => {}
+            Ok(Ok(_)) => return true,
             Ok(Err(error)) => tracing::warn!(%error, command = name, "metadata was not told of the stop"),
             Err(_) => tracing::warn!(command = name, "metadata was not told of the stop in time"),
         }
+        false
     }
 }
 
