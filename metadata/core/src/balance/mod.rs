@@ -8,6 +8,7 @@
 
 mod loads;
 mod spread;
+mod topics;
 mod why;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -100,12 +101,14 @@ impl Balancer {
         let some_can_tell = || targets.keys().any(|gateway| self.loads.capacity(now, *gateway).is_some());
         match self.by_load.is_some() && !self.loads.some_are_older() && some_can_tell() {
             true => self.by_load(now, state, &targets, most),
-            false => self.by_count(state, &targets),
+            false => self.by_count(now, state, &targets),
         }
     }
 
-    fn by_count(&self, state: &State, targets: &Targets) -> Decision {
-        let moves = plan::rebalance(state);
+    fn by_count(&self, now: Time, state: &State, targets: &Targets) -> Decision {
+        let mut moves = plan::rebalance(state);
+        // Only for new gateways: between others it would undo the moves that an operator makes by hand.
+        topics::spread_topics(state, targets, &mut moves, |gateway| self.is_new(now, gateway));
         let counts = counts(state, targets);
         // A gateway without any is new, or was empty when the load ended.
         let uneven = !self.laid_by_load || counts.values().any(|count| *count == 0);

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod balance;
+mod balance_topics;
 mod brokers;
 mod close;
 mod conditions;
