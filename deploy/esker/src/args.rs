@@ -17,6 +17,7 @@ mod nodes;
 mod profile;
 mod rights;
 mod top;
+mod verify;
 
 pub use bucket::{Bucket, DeclareLost, Object, Recover};
 pub use check::Check;
@@ -27,6 +28,7 @@ pub use nodes::{BookieAdmin, GatewayAdmin, NodeAdmin};
 pub use profile::{Profiles, parse};
 pub use rights::{Acl, Identity, Quota as Quotas, Rule, User, Which, Whose};
 pub use top::{Order, Top};
+pub use verify::Verify;
 
 #[derive(Parser)]
 #[command(

@@ -1,12 +1,25 @@
+use std::time::Instant;
+
 use esker_types::about::{About, AskAbout};
 use esker_types::opcode::client as op;
-use esker_wire::native::{EventInfo, GetAboutNode, GetEvents, ListedEvents};
+use esker_wire::native::{EventInfo, GetAboutNode, GetEvents, GetMetadata, ListedEvents, Metadata};
 
 use crate::admin::Admin;
-use crate::call::Call;
+use crate::call::{self, Call};
 use crate::error::Error;
 
 impl Admin {
+    /// Sends one request to the gateway at `address` (`host:port`), and fails if it does not respond. No other gateway is tried.
+    pub async fn ping(&self, address: &str) -> Result<(), Error> {
+        let cluster = &self.client.cluster;
+        // No topic has this name, so the response is small.
+        let request = GetMetadata { topics: vec!["__".to_owned()], ..GetMetadata::default() };
+        let deadline = Instant::now() + cluster.pool.config.call_timeout;
+        call::one::<Metadata>(cluster, address, &Call::new("ping", op::CALL_METADATA, &request), deadline)
+            .await
+            .map(drop)
+    }
+
     /// What has happened lately, the newest first. A gateway of an older version answers `UnknownOpcode`.
     pub async fn events(&self) -> Result<Vec<EventInfo>, Error> {
         let listed: ListedEvents = self.any(Call::new("events", op::CALL_EVENTS, &GetEvents {})).await?;

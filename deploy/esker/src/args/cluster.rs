@@ -147,6 +147,8 @@ pub enum Cluster {
     },
     /// Whether a person is needed: exit status 1, and what to do. Example: esker cluster check || mail -s esker admin
     Check(Check),
+    /// Test every gateway, listener, zone and the bucket with a temporary topic. Example: esker cluster verify
+    Verify(super::Verify),
     /// Take the bucket back after `esker recover` has given it to a restored cluster. Example: esker cluster reclaim-bucket
     ReclaimBucket {
         #[command(flatten)]

@@ -32,6 +32,7 @@ pub mod tls;
 pub mod top;
 pub mod topic;
 pub mod user;
+mod verify;
 pub mod voters;
 pub mod wait_for_dns;
 mod zones;

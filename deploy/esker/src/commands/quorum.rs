@@ -59,6 +59,7 @@ pub async fn cluster(command: Cluster) -> Result<()> {
         Cluster::ReclaimBucket { connect } => super::bucket::reclaim(&connect).await?,
         Cluster::Events { connect, output } => events::run(&connect, output.json).await?,
         Cluster::Check(args) => check::run(args).await?,
+        Cluster::Verify(args) => super::verify::run(args).await?,
         Cluster::Finalize { reach } => voters::finalize(&reach).await?,
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod bucket;
+mod certificates;
 mod cluster;
 mod commands;
 mod conditions;
@@ -14,10 +15,12 @@ mod object;
 mod objects;
 mod recover;
 mod saved_files;
+mod shutdown;
 mod standalone;
 mod stored;
 mod support;
 mod top;
 mod upkeep;
+mod verify;
 mod wait_for_dns;
 mod zones;
