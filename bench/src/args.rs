@@ -76,6 +76,9 @@ pub enum Command {
     /// An S3 server with one bucket in memory, for trying things out. Any credentials will do.
     /// Example: esker-bench s3 --listen 127.0.0.1:9000 --bucket b
     S3(S3Args),
+    /// Run a disaster drill with the manual's commands, on a secured cluster under librdkafka load.
+    /// Example: esker-bench drill zones
+    Drill(crate::drill_command::DrillArgs),
 }
 
 /// Which cluster, and how to reach it.

@@ -3,6 +3,7 @@
 mod args;
 mod chaos_commands;
 mod compare_commands;
+mod drill_command;
 mod elastic_commands;
 mod limits_commands;
 mod load_commands;
@@ -89,6 +90,7 @@ async fn run(cli: Cli) -> Result<()> {
         Command::LoseBookie(args) => size_commands::lose_bookie(args).await,
         Command::Idle(args) => size_commands::idle(args).await,
         Command::Chaos(args) => chaos_commands::run(args).await,
+        Command::Drill(args) => drill_command::run(args),
         Command::S3(args) => store_commands::s3(args).await,
     }
 }

@@ -1,3 +1,7 @@
+import java.io.IOException;
+import java.io.StringReader;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.List;
 import java.util.Properties;
 import org.apache.kafka.common.serialization.Serdes;
@@ -7,12 +11,15 @@ import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThr
 import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.Produced;
 
-/** Counts the words of one topic into another, until it is killed: `WordCount BOOTSTRAP FROM TO GUARANTEE STATE`. */
+/** Counts the words of one topic into another, until it is killed: `WordCount BOOTSTRAP FROM TO GUARANTEE STATE [PROPERTIES]`. */
 public final class WordCount {
     private WordCount() {}
 
-    public static void main(String[] args) {
+    public static void main(String[] args) throws IOException {
         Properties config = new Properties();
+        if (args.length > 5) {
+            config.load(new StringReader(Files.readString(Path.of(args[5]))));
+        }
         config.put("bootstrap.servers", args[0]);
         config.put("application.id", "count-" + args[2]);
         config.put("processing.guarantee", args[3]);

@@ -1,0 +1,148 @@
+"""What every drill has: a directory, loopback addresses of its own, child processes, and results."""
+
+import contextlib
+import os
+import random
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+# Seconds to wait for a step that has no bar of its own.
+TIMEOUT = 90.0
+RESERVATION_PORT = 14000
+
+
+class Failed(Exception):
+    """A step failed, so the drill cannot continue."""
+
+
+class Skipped(Exception):
+    """A prerequisite is not installed."""
+
+
+class Drill:
+    def __init__(self, name: str, esker: Path, seed: int) -> None:
+        self.name, self.random = name, random.Random(seed)
+        self.cleanup = contextlib.ExitStack()
+        self.directory = Path(tempfile.mkdtemp(prefix=f"esker-drill-{name}-"))
+        self.started = time.monotonic()
+        self.results: list[tuple[str, str, str, bool]] = []
+        programs = self.directory / "bin"
+        programs.mkdir()
+        # A rebuild during the drill must not change the binary that restarted nodes run.
+        try:
+            os.link(esker, programs / "esker")
+        except OSError:
+            shutil.copy(esker, programs / "esker")
+        # The caller's ESKER_*, AWS_* and proxy variables could point commands at another cluster or bucket.
+        self.environment = {"PATH": f"{programs}:{os.environ['PATH']}", "HOME": str(self.directory), "AWS_EC2_METADATA_DISABLED": "true"}
+
+    def subnet(self) -> str:
+        """Reserves a /24 of 127.0.0.0/8 until the drill ends, and returns its first three octets."""
+        for _ in range(100):
+            prefix = f"127.{random.randint(64, 250)}.{random.randint(1, 250)}"
+            reservation = self.cleanup.enter_context(socket.socket())
+            with contextlib.suppress(OSError):
+                reservation.bind((f"{prefix}.1", RESERVATION_PORT))
+                return prefix
+        raise Failed(f"cannot bind port {RESERVATION_PORT} on any loopback address")
+
+    def spawn(self, command: Sequence[str], log: Path, environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
+        """Starts a process in the directory of its log. It is killed when the drill ends."""
+        merged = {**self.environment, **environment}
+        # Linux shares the CPU between sessions, so each server gets its own, as a service would. It still ends if the drill is killed.
+        tied = ["setpriv", "--pdeathsig", "KILL", *command]
+        with log.open("ab") as out:
+            process = subprocess.Popen(
+                tied, cwd=log.parent, env=merged, stdin=subprocess.DEVNULL, stdout=out, stderr=out, start_new_session=True
+            )
+        self.cleanup.callback(kill, process)
+        return process
+
+    def execute(self, command: Sequence[str], cwd: Path, environment: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
+        """Runs a command to its end, and records it in commands.log."""
+        merged = {**self.environment, **environment}
+        try:
+            # `timeout` also ends the children of a shell.
+            limited = ["timeout", "--kill-after=5", str(2 * TIMEOUT), *command]
+            done = subprocess.run(limited, cwd=cwd, env=merged, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        except OSError as error:
+            raise Failed(f"cannot run {command[0]}: {error}") from error
+        with (self.directory / "commands.log").open("a") as log:
+            log.write(f"[{self.elapsed():.1f} s, status {done.returncode}] $ {' '.join(command)}\n{done.stdout[-8000:]}{done.stderr}")
+        return done
+
+    def elapsed(self) -> float:
+        return time.monotonic() - self.started
+
+    def step(self, text: str) -> None:
+        print(f"{self.elapsed():6.1f} s  {text}", flush=True)
+
+    def result(self, what: str, measured: str, bar: str, met: bool) -> None:
+        self.results.append((what, measured, bar, met))
+        if not met:
+            self.step(f"MISS: {what}: {measured}")
+
+    def none(self, what: str, found: Sequence[object], of: int | None = None) -> None:
+        """A result whose bar is 0. `of` is the number of items examined: examining none is a miss too."""
+        total = "" if of is None else f" of {of}"
+        example = f" (first: {found[0]})" if found else ""
+        self.result(what, f"{len(found)}{total}{example}", "0", not found and of != 0)
+
+    def within(self, what: str, seconds: float, bar: float) -> None:
+        self.result(what, f"{seconds:.1f} s", f"at most {bar:g} s", seconds <= bar)
+
+    def holds(self, what: str, met: bool) -> None:
+        self.result(what, "yes" if met else "no", "yes", met)
+
+    def finish(self, keep: bool) -> int:
+        print()
+        width = max((len(what) for what, *_ in self.results), default=0)
+        for what, measured, bar, met in self.results:
+            print(f"{'ok  ' if met else 'MISS'}  {what:{width}}  {measured}  [bar: {bar}]")
+        passed = bool(self.results) and all(met for *_, met in self.results)
+        print(f"{'PASS' if passed else 'FAIL'}  drill {self.name}, {self.elapsed():.0f} s")
+        if passed and not keep:
+            self.remove_files()
+        else:
+            print(f"logs and data: {self.directory}")
+        return 0 if passed else 1
+
+    def remove_files(self) -> None:
+        shutil.rmtree(self.directory, ignore_errors=True)
+
+
+def kill(process: subprocess.Popen[bytes]) -> None:
+    process.kill()
+    process.wait()
+
+
+def eventually(condition: Callable[[], object], timeout: float = TIMEOUT, interval: float = 0.2) -> bool:
+    """Whether the condition became true in time."""
+    deadline = time.monotonic() + timeout
+    while not condition():
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(interval)
+    return True
+
+
+def wait(what: str, condition: Callable[[], object], timeout: float = TIMEOUT, interval: float = 0.2) -> None:
+    if not eventually(condition, timeout, interval):
+        raise Failed(f"timed out after {timeout:g} s waiting for {what}")
+
+
+def responds(address: str, path: str) -> bool:
+    """Whether an HTTP GET returns status 200."""
+    host, port = address.split(":")
+    try:
+        with socket.create_connection((host, int(port)), timeout=2) as connection:
+            connection.sendall(f"GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n".encode())
+            return b" 200 " in connection.recv(64)
+    except OSError:
+        return False

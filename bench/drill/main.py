@@ -1,0 +1,63 @@
+"""Runs one drill and exits with status 1 if a result misses its bar."""
+
+import argparse
+import os
+import signal
+import sys
+import traceback
+from pathlib import Path
+
+import ca_rotation
+import quorum
+import read_only
+import restore
+import undelete
+import zones
+from drill import ROOT, Drill, Failed, Skipped
+
+DRILLS = {
+    "zones": zones.run,
+    "quorum": quorum.run,
+    "read-only": read_only.run,
+    "restore": restore.run,
+    "undelete": undelete.run,
+    "ca-rotation": ca_rotation.run,
+}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="esker-bench drill", description=__doc__)
+    parser.add_argument("name", choices=[*DRILLS, "chart-upgrade"])
+    parser.add_argument("--esker", type=Path, default=ROOT / "target/release/esker", help="the esker binary")
+    parser.add_argument("--seed", type=int, default=1, help="selects the nodes that are restarted")
+    parser.add_argument("--keep", action="store_true", help="keep logs and data even if the drill passes")
+    args = parser.parse_args()
+    if not args.esker.is_file():
+        parser.error(f"{args.esker} does not exist: run `cargo build --release`, or pass --esker")
+    if args.name == "chart-upgrade":
+        helm = str(ROOT / "deploy/test/helm")
+        os.execv(helm, [helm, "--drill", str(args.esker)])
+
+    # Unwinds like Ctrl-C, so that the servers are stopped.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    drill = Drill(args.name, args.esker.resolve(), args.seed)
+    try:
+        with drill.cleanup:
+            DRILLS[args.name](drill)
+    except Skipped as reason:
+        print(f"SKIP  drill {args.name}: {reason}")
+        drill.remove_files()
+        return 0
+    except Failed as reason:
+        drill.result("all steps completed", f"no: {reason}", "yes", False)
+    except (Exception, KeyboardInterrupt):
+        traceback.print_exc()
+        drill.result("all steps completed", "no", "yes", False)
+    return drill.finish(args.keep)
+
+
+if __name__ == "__main__":
+    status = main()
+    sys.stdout.flush()
+    # A normal exit would wait for librdkafka clients whose cluster is gone.
+    os._exit(status)
