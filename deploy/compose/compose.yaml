@@ -1,5 +1,5 @@
 # A whole cluster on one machine: 3 metadata nodes, 3 bookies, 2 gateways, an S3 store, Prometheus. To try things out, and to develop
-# against; one disk has all copies. deploy/docs/OPERATING.md, "On one machine with compose", says how to start it.
+# against; one disk has all copies. deploy/docs/install/compose.md says how to start it.
 
 name: esker
 

@@ -210,7 +210,7 @@ def told_to_go(cloud: Cloud) -> None:
 
 
 def upgrade(cloud: Cloud, package: Path, nodes: dict[str, str]) -> None:
-    """As OPERATING.md says it, after `terraform apply` with another package."""
+    """As install/aws.md says it, after `terraform apply` with another package."""
     name = f"/esker-history/packages/{package.name}"
     cloud.account.objects[name] = package.read_bytes()
     release = {**cloud.rendered["release"], "package": f"s3:/{name}", "sha256": hashlib.sha256(package.read_bytes()).hexdigest()}

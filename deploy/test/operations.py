@@ -1,4 +1,4 @@
-"""What an operator of the chart does on other days, by the very lines of OPERATING.md."""
+"""What an operator of the chart does on other days, by the very lines of the manual."""
 
 import re
 from pathlib import Path
@@ -12,9 +12,8 @@ ALL_IS_WELL = "until esker cluster check; do sleep 0.5; done"
 
 
 def blocks() -> dict[str, str]:
-    """Of the section "Kubernetes", by a word of each."""
-    page = (chart.ROOT / "deploy/docs/OPERATING.md").read_text()
-    section = page.split("\n## Kubernetes\n")[1].split("\n## ")[0]
+    """Of install/kubernetes.md, by a word of each."""
+    section = (chart.ROOT / "deploy/docs/install/kubernetes.md").read_text()
     found = re.findall(r"^```bash\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
     words = ("tls init", "disk-esker-bookie-1", "disk-esker-metadata-1")
     return {word: next(block for block in found if word in block) for word in words}

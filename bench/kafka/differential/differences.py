@@ -1,10 +1,10 @@
-"""The intended differences from Apache Kafka. The test tolerates exactly those in the table of gateway/KAFKA.md."""
+"""The intended differences from Apache Kafka. The test tolerates exactly those in the table of kafka-compatibility.md."""
 
 import enum
 import re
 from pathlib import Path
 
-MANUAL = Path(__file__).resolve().parents[3] / "gateway" / "KAFKA.md"
+MANUAL = Path(__file__).resolve().parents[3] / "deploy/docs/kafka-compatibility.md"
 HEADING = "## Differences from Apache Kafka"
 
 

@@ -69,7 +69,7 @@ bucket:
 
 tls:
   # Has cert-manager make all certificates. Without it the Secrets NAME-metadata-tls, -bookie-tls, -gateway-tls and -admin-tls are
-  # yours to fill by `esker tls`: deploy/docs/OPERATING.md, "Kubernetes".
+  # yours to fill by `esker tls`: deploy/docs/install/kubernetes.md.
   certManager: true
   # An issuer of yours that signs URIs: {name: ..., kind: ClusterIssuer}. Empty: an authority for this cluster alone.
   issuer: {}

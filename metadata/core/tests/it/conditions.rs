@@ -207,6 +207,6 @@ fn the_runbook_has_a_heading_for_each_code() {
     let codes: Vec<&str> = Code::all().map(Code::name).chain(["not-scraped"]).collect();
     assert_eq!(headings, codes, "in the order of the catalogue");
     for section in text.split("\n## ").skip(1) {
-        assert!(section.contains("**Harm**") || section.contains("Do as for"), "{}", section.lines().next().unwrap());
+        assert!(section.contains("**Impact**"), "{}", section.lines().next().unwrap());
     }
 }
