@@ -34,9 +34,12 @@ pub use verify::Verify;
 #[command(
     name = "esker",
     version = build::TITLE,
-    about = "A tiered broker: partitions move without copying, history is kept for ever"
+    about = "A Kafka-compatible message broker with tiered storage"
 )]
-#[command(after_help = "Example: esker standalone          (in another shell) echo hello | esker produce greetings")]
+#[command(after_help = "Example: start `esker standalone`, then in another shell:
+  esker topic create greetings
+  echo hello | esker produce greetings
+  esker consume greetings --from earliest --to-end")]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
@@ -44,114 +47,121 @@ pub struct Cli {
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// All roles in one process, with data below one folder
+    /// Run all roles in one process, with the data in one directory
     Standalone(Standalone),
-    /// Metadata node: run one, or manage the quorum's members
+    /// Run a metadata node, or manage the metadata quorum
     #[command(args_conflicts_with_subcommands = true)]
     Metadata(RoleOr<MetadataAdmin>),
-    /// Storage node: run one, or look after the cluster's storage nodes
+    /// Run a bookie (storage node), or manage the cluster's bookies
     #[command(args_conflicts_with_subcommands = true)]
     Bookie(RoleOr<BookieAdmin>),
-    /// Broker: run one, or look after the cluster's brokers
+    /// Run a gateway (broker), or manage the cluster's gateways
     #[command(args_conflicts_with_subcommands = true)]
     Gateway(RoleOr<GatewayAdmin>),
-    /// Nodes that are gone for good
+    /// Remove permanently lost nodes from the cluster
     #[command(subcommand)]
     Node(NodeAdmin),
-    /// Birth and state of a cluster
+    /// Bootstrap, inspect and administer a cluster
     #[command(subcommand)]
     Cluster(Cluster),
-    /// Names for clusters, in place of their addresses and certificates
+    /// Manage saved connection profiles
     #[command(subcommand)]
     Profile(Profiles),
-    /// Pages about a cluster, for a browser on this machine
+    /// Serve the web console on this machine
     Console(Console),
-    /// Who makes the traffic: topics, partitions, clients or gateways, the busiest first
+    /// Show throughput by topic, partition, client or gateway
     Top(Top),
-    /// Create, list, change and delete topics
+    /// Create, list, alter and delete topics
     #[command(subcommand)]
     Topic(Topic),
-    /// Write records, one per line of the input
+    /// Produce records, one per input line
     Produce(Produce),
-    /// Read records
+    /// Consume records
     Consume(Consume),
-    /// Where the bytes of a topic are
+    /// List a topic's segments and their locations
     #[command(subcommand)]
     Segment(Segment),
-    /// Owners of partitions, and moving them
+    /// List partition leaders, move partitions
     #[command(subcommand)]
     Partition(Partition),
-    /// Consumer groups: how far they are, and setting them back
+    /// List consumer groups, show lag, reset offsets
     #[command(subcommand)]
     Group(Group),
-    /// Who may log in
+    /// Manage users
     #[command(subcommand)]
     User(User),
-    /// Who may do what
+    /// Manage ACLs
     #[command(subcommand)]
     Acl(Acl),
-    /// How much somebody may use up
+    /// Manage client quotas
     #[command(subcommand)]
     Quota(Quotas),
-    /// Buckets for old segments: make one ready, and check that it does what it must
+    /// Set up, check and maintain the bucket (object storage)
     #[command(subcommand)]
     Bucket(Bucket),
-    /// Objects of a bucket, read without a cluster
+    /// Inspect objects in the bucket, without a cluster
     #[command(subcommand)]
     Object(Object),
-    /// Make a lost cluster's metadata anew from its bucket
+    /// Restore a cluster from its bucket
     Recover(Recover),
-    /// Certificates for a cluster
+    /// Create a CA and issue TLS certificates
     #[command(subcommand)]
     Tls(Tls),
-    /// Check configuration files, show all keys, and what is in force at a node
+    /// Validate configuration files, list keys, show a node's effective configuration
     #[command(subcommand)]
     Config(Config),
-    /// Facts to hand on to somebody who helps
+    /// Collect diagnostics
     #[command(subcommand)]
     Debug(Debug),
-    /// Whether one process lives: exit status 0 or 1, for containers. Example: esker health --http 127.0.0.1:8083 --ready
+    /// Probe a node's liveness; exit status 0 or 1. Example: esker health --http 127.0.0.1:8083 --ready
     Health {
-        /// Its address for health and metrics
+        /// The node's HTTP address (node.http)
         #[arg(long, env = "ESKER_NODE__HTTP", default_value = "127.0.0.1:8080")]
         http: String,
-        /// Whether it can do its work, too
+        /// Probe readiness too
         #[arg(long)]
         ready: bool,
     },
     /// Wait until a host name resolves to this machine and DNS caches have expired. Example: esker wait-for-dns bookie-1.example.com
     WaitForDns(crate::commands::wait_for_dns::Options),
-    /// What a shell needs to complete these commands. Example: source <(esker completion bash)
-    Completion { shell: clap_complete::Shell },
-    /// Write the manual's pages, one for each command. Example: esker man /usr/local/share/man/man1
-    Man { folder: PathBuf },
+    /// Print shell completions. Example: source <(esker completion bash)
+    Completion {
+        /// Shell to generate completions for
+        shell: clap_complete::Shell,
+    },
+    /// Write a man page for each command. Example: esker man /usr/local/share/man/man1
+    Man {
+        /// Output directory
+        folder: PathBuf,
+    },
 }
 
 #[derive(Args)]
+#[command(after_help = "Example: esker standalone --data esker-data --bookies 3")]
 pub struct Standalone {
-    /// Folder for all data, certificates included
+    /// Directory for all data and certificates
     #[arg(long, default_value = "esker-data")]
     pub data: PathBuf,
-    /// Number of storage nodes in the process; with 3, records are written three times and acked after two fsyncs
+    /// Number of bookies (storage nodes); 3 gives replication factor 3 with an ack quorum of 2
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=7))]
     pub bookies: u8,
-    /// Address for native clients (UDP)
+    /// Listen address of the native API (QUIC, UDP)
     #[arg(long, default_value = "127.0.0.1:4433")]
     pub quic: String,
-    /// Address for Kafka clients (TCP); `off` for none
+    /// Listen address of the Kafka API (TCP); `off` disables it
     #[arg(long, default_value = "127.0.0.1:9092")]
     pub kafka: String,
-    /// Create topics when Kafka clients first name them, with four partitions. Decided when the data folder is made
+    /// Create topics automatically, with 4 partitions. Applies only to a new data directory
     #[arg(long)]
     pub auto_create_topics: bool,
-    /// Address for health and metrics, and on loopback the console: open it in a browser
+    /// Listen address for health checks and metrics; on loopback, also for the console
     #[arg(long, default_value = "127.0.0.1:8080")]
     pub http: String,
-    /// Where closed segments go: file:///dir, s3://bucket/prefix, gs://, az://; "none": they stay in the journals
-    /// [default: the folder objects/ below --data]
+    /// Bucket for tiered storage: file:///dir, s3://bucket/prefix, gs:// or az://; "none" disables it [default:
+    /// objects/ in the data directory]
     #[arg(long, value_name = "URL")]
     pub object_store: Option<String>,
-    /// Override a setting, for example bookie.journal.group-bytes=1MiB
+    /// Override a configuration key, for example bookie.journal.group-bytes=1MiB
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub sets: Vec<String>,
 }
@@ -167,10 +177,10 @@ pub struct RoleOr<T: Subcommand> {
 
 #[derive(Args)]
 pub struct Role {
-    /// TOML file with the settings; `esker config show --role ROLE` prints the keys
+    /// TOML configuration file; `esker config show --role ROLE` lists the keys
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Override a setting; wins over the file and the environment
+    /// Override a configuration key; takes precedence over the file and the environment
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub sets: Vec<String>,
 }
@@ -178,17 +188,16 @@ pub struct Role {
 /// How to reach a cluster.
 #[derive(Args, Clone)]
 pub struct Connect {
-    /// A cluster that `esker profile set` has named. Other options win over what it says, variables do not
+    /// Use a profile from `esker profile set`. Options override it; environment variables do not
     #[arg(long = "cluster", id = "profile", env = "ESKER_CLUSTER", value_name = "NAME")]
     _profile: Option<String>,
-    /// Any gateway of the cluster; several separated by commas
+    /// Native address of one or more gateways, comma-separated
     #[arg(long, env = "ESKER_SERVER", default_value = "127.0.0.1:4433", value_delimiter = ',')]
     pub server: Vec<String>,
-    /// Certificate of the authority that the gateways' certificates come from [default: ./esker-data/tls/ca.pem, or
-    /// ./tls/ca.pem]
+    /// CA certificate to verify the gateways with [default: ./esker-data/tls/ca.pem, or ./tls/ca.pem]
     #[arg(long, env = "ESKER_CA")]
     pub ca: Option<PathBuf>,
-    /// Trust whoever answers. Anyone on the path can read and change what is sent
+    /// Skip certificate verification. Anyone on the network path can then read and alter the traffic
     #[arg(long)]
     pub insecure: bool,
     #[command(flatten)]
@@ -197,7 +206,7 @@ pub struct Connect {
 
 #[derive(Args, Clone)]
 pub struct Output {
-    /// Print facts as JSON on stdout, one document per line
+    /// Print JSON, one document per line
     #[arg(long)]
     pub json: bool,
 }
@@ -205,13 +214,13 @@ pub struct Output {
 #[derive(Args)]
 #[command(after_help = "Example: esker console          (then open http://127.0.0.1:8084)")]
 pub struct Console {
-    /// Where it listens. Whoever reaches it on this machine acts in your name
+    /// Listen address. On loopback, every local user acts with your permissions
     #[arg(long, default_value = "127.0.0.1:8084")]
     pub listen: String,
-    /// Certificate to show to browsers, PEM. Needed to listen beyond this machine, where everybody logs in for himself
+    /// Server certificate (PEM). Required on other addresses than loopback, where each user logs in
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     pub tls_cert: Option<PathBuf>,
-    /// Its key, PEM
+    /// Private key of --tls-cert (PEM)
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     pub tls_key: Option<PathBuf>,
     #[command(flatten)]
@@ -222,6 +231,7 @@ pub struct Console {
 pub enum Topic {
     /// Create a topic. Example: esker topic create logs --partitions 4 --config retention.ms=86400000
     Create {
+        /// Topic name
         name: String,
         /// Number of partitions
         #[arg(long, default_value_t = 1)]
@@ -238,9 +248,9 @@ pub enum Topic {
         #[command(flatten)]
         connect: Connect,
     },
-    /// Partitions, what passes a second, and what is stored where. Example: esker topic list --sort in
+    /// List topics with their partitions, throughput and size per tier. Example: esker topic list --sort in
     List {
-        /// The largest first
+        /// Sort order; numbers are sorted largest first
         #[arg(long, value_enum, default_value_t = Order::Name)]
         sort: Order,
         /// List the deleted topics that can still be undeleted
@@ -251,19 +261,24 @@ pub enum Topic {
         #[command(flatten)]
         output: Output,
     },
-    /// Settings, partitions, owners, offsets. Example: esker topic describe logs
+    /// Show a topic's configs, partitions, leaders and offsets. Example: esker topic describe logs
     Describe {
+        /// Topic name
         name: String,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         output: Output,
     },
-    /// Example: esker topic alter logs --partitions 8 --config retention.ms=-1
+    /// Change a topic's configs, or add partitions. Example: esker topic alter logs --partitions 8 --config
+    /// retention.ms=-1
     Alter {
+        /// Topic name
         name: String,
+        /// New total number of partitions; it cannot decrease
         #[arg(long)]
         partitions: Option<u32>,
+        /// Topic config to set; repeat the flag for each one
         #[arg(long = "config", value_name = "KEY=VALUE")]
         settings: Vec<String>,
         /// Validate the request and change nothing
@@ -274,6 +289,7 @@ pub enum Topic {
     },
     /// Delete a topic; it can be undeleted during the grace period (esker.topic.undelete.ms). Example: esker topic delete logs
     Delete {
+        /// Topic name
         name: String,
         /// Delete it permanently, without a grace period
         #[arg(long)]
@@ -283,6 +299,7 @@ pub enum Topic {
     },
     /// Restore a deleted topic with its records, configs and committed offsets. Example: esker topic undelete logs
     Undelete {
+        /// Topic name
         name: String,
         /// Topic id, from `esker topic list --deleted` [default: the most recently deleted topic of this name]
         #[arg(long)]
@@ -295,6 +312,7 @@ pub enum Topic {
     },
     /// Permanently remove a deleted topic before its grace period ends. Example: esker topic purge logs
     Purge {
+        /// Topic name
         name: String,
         /// Topic id; required if several deleted topics have this name
         #[arg(long)]
@@ -302,11 +320,14 @@ pub enum Topic {
         #[command(flatten)]
         connect: Connect,
     },
-    /// Remove the records before an offset. Example: esker topic delete-records logs --partition 0 --before 1000
+    /// Delete the records before an offset. Example: esker topic delete-records logs --partition 0 --before 1000
     DeleteRecords {
+        /// Topic name
         name: String,
+        /// Partition number
         #[arg(long)]
         partition: u32,
+        /// First offset to keep
         #[arg(long)]
         before: i64,
         #[command(flatten)]
@@ -317,28 +338,30 @@ pub enum Topic {
 #[derive(Args)]
 #[command(after_help = "Example: esker produce logs --file /var/log/dpkg.log --compression zstd")]
 pub struct Produce {
+    /// Topic name
     pub topic: String,
-    /// Input; - is standard input
+    /// Input file; - is standard input
     #[arg(long, default_value = "-")]
     pub file: PathBuf,
-    /// Split each line into key and value at the first one; \t, \0, \x1f and the like mean that byte
+    /// Split each line into key and value at the first occurrence; escapes such as \t, \0 and \x1f are accepted
     #[arg(long, value_name = "C", value_parser = delimiter)]
     pub key_delimiter: Option<Box<[u8]>>,
     /// Remove a UTF-8 byte order mark and the CR of CRLF line ends. By default every byte except the newline is sent
     #[arg(long)]
     pub text: bool,
-    /// Write to this partition only
+    /// Produce to this partition only
     #[arg(long)]
     pub partition: Option<u32>,
+    /// Compression codec
     #[arg(long, value_enum, default_value_t = Codec::None)]
     pub compression: Codec,
-    /// Records per second
+    /// Limit the rate, in records per second [default: unlimited]
     #[arg(long)]
     pub rate: Option<u64>,
     /// all: wait until the ack quorum has fsynced; 0: don't wait (records can be lost)
     #[arg(long, value_enum, default_value_t = Acks::All)]
     pub acks: Acks,
-    /// Give up on a record after this long
+    /// Fail if a record is not acknowledged within this time
     #[arg(long, default_value = "120s")]
     pub delivery_timeout: esker_types::Interval,
     #[command(flatten)]
@@ -367,35 +390,37 @@ pub enum Acks {
 #[command(after_help = "Examples: esker consume logs --from earliest --to-end > copy.log
           esker consume orders --group billing --from earliest | ./bill")]
 pub struct Consume {
+    /// Topic name
     pub topic: String,
-    /// Read this partition only
+    /// Consume this partition only
     #[arg(long)]
     pub partition: Option<u32>,
-    /// earliest, latest, offset:N, time:RFC3339 or time:-2h; with --group, of partitions that the group has not read yet
+    /// Start at earliest, latest, offset:N, time:RFC3339 or time:-2h. With --group, applies to partitions without a
+    /// committed offset
     #[arg(long, default_value = "latest", value_parser = starting_point)]
     pub from: Start,
-    /// Share the partitions with the other members of this consumer group, and go on where it was. What was written out
-    /// is committed: after a crash the last records may come twice, none is left out
+    /// Join this consumer group and resume from its committed offsets. Offsets are committed after the output is
+    /// written (at least once)
     #[arg(long, value_name = "G", conflicts_with = "partition")]
     pub group: Option<String>,
-    /// Stop at the high watermark seen at start
+    /// Stop at the high watermark that each partition had at the start
     #[arg(long)]
     pub to_end: bool,
     /// Stop after this many records
     #[arg(long)]
     pub max: Option<u64>,
-    /// value: the bytes and a newline; kv: key, tab, value; json: one document a record, in which what is not text
-    /// comes in base64 too; raw: the bytes alone
+    /// Output format. value: the value and a newline; kv: key, tab, value; json: one document per record, with base64
+    /// for binary data; raw: the value alone
     #[arg(long, value_enum, default_value_t = Format::Value)]
     pub format: Format,
-    /// Go on behind records that are lost for good, after one line about each gap
+    /// Skip offsets that were declared lost, with one warning per gap
     #[arg(long)]
     pub skip_lost: bool,
-    /// Read closed segments straight from the cluster's bucket, at no cost to the gateways. The URL is that of their
-    /// objects.url; credentials come from the environment
+    /// Read closed segments directly from the bucket, bypassing the gateways. Use the URL of gateway.objects.url;
+    /// credentials come from the environment
     #[arg(long, value_name = "URL")]
     pub bucket: Option<String>,
-    /// Most that is taken from --bucket in a second, for example 100MiB; 0 for no bound
+    /// Limit reads from --bucket, in bytes per second, for example 100MiB; 0 is unlimited
     #[arg(long, value_name = "BYTES", default_value = "0", requires = "bucket")]
     pub bucket_rate: esker_types::ByteCount,
     #[command(flatten)]
@@ -412,9 +437,11 @@ pub enum Format {
 
 #[derive(Subcommand)]
 pub enum Segment {
-    /// Offsets, bytes, place, age. Example: esker segment list logs
+    /// List segments with their offsets, size, tier, bookies and age. Example: esker segment list logs
     List {
+        /// Topic name
         topic: String,
+        /// List this partition only
         #[arg(long)]
         partition: Option<u32>,
         #[command(flatten)]
@@ -426,18 +453,22 @@ pub enum Segment {
 
 #[derive(Subcommand)]
 pub enum Partition {
-    /// Owners and epochs. Example: esker partition list logs
+    /// List partitions with their leader (OWNER) and epoch. Example: esker partition list logs
     List {
+        /// Topic name [default: all topics]
         topic: Option<String>,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         output: Output,
     },
-    /// Give a partition to another gateway; copies nothing. Example: esker partition move logs/0 --to gateway-2
+    /// Make another gateway the leader of a partition; no data is copied. Example: esker partition move logs/0 --to
+    /// gateway-2
     Move {
+        /// Partition to move
         #[arg(value_name = "TOPIC/PARTITION")]
         partition: String,
+        /// Name of the new leader
         #[arg(long, value_name = "GATEWAY")]
         to: String,
         #[command(flatten)]
@@ -449,15 +480,16 @@ pub enum Partition {
 
 #[derive(Subcommand)]
 pub enum Group {
-    /// All consumer groups with members and lag, those furthest behind first. Example: esker group list
+    /// List consumer groups with their members and lag, highest lag first. Example: esker group list
     List {
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         output: Output,
     },
-    /// Members, offsets and how far they lag behind. Example: esker group describe billing
+    /// Show a group's members, committed offsets and lag. Example: esker group describe billing
     Describe {
+        /// Group id
         group: String,
         #[command(flatten)]
         connect: Connect,
@@ -466,20 +498,23 @@ pub enum Group {
     },
     /// Delete a group that has no members, with its committed offsets. Example: esker group delete billing
     Delete {
+        /// Group id
         group: String,
         #[command(flatten)]
         connect: Connect,
     },
-    /// Set where a group without members goes on reading. Example: esker group reset-offsets billing --to time:-2h
+    /// Reset the offsets of a group that has no members. Example: esker group reset-offsets billing --to time:-2h
     ResetOffsets {
+        /// Group id
         group: String,
-        /// earliest, latest, offset:N, time:RFC3339 or time:-2h
+        /// Reset to earliest, latest, offset:N, time:RFC3339 or time:-2h
         #[arg(long, value_name = "WHERE", value_parser = starting_point)]
         to: Start,
-        /// Only these topics or partitions, also if the group has not read them yet [default: all that it has offsets of]
+        /// Reset only these topics or partitions, even if they have no committed offset [default: all with a committed
+        /// offset]
         #[arg(long = "topic", value_name = "TOPIC[/PARTITION]")]
         topics: Vec<String>,
-        /// Show what would change, and change nothing
+        /// Show the new offsets and change nothing
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
@@ -491,25 +526,30 @@ pub enum Group {
 
 #[derive(Subcommand)]
 pub enum Tls {
-    /// Make a certificate authority. Example: esker tls init --dir tls
+    /// Create a certificate authority (CA). Example: esker tls init --dir tls
     Init {
+        /// Directory for ca.pem and ca.key
         #[arg(long, default_value = "tls")]
         dir: PathBuf,
-        /// Word for the cluster in the names of nodes
+        /// Cluster name to embed in node certificates
         #[arg(long, default_value = "esker")]
         cluster: String,
     },
     /// Issue a certificate. Example: esker tls issue --dir tls --role bookie --name b-1 --san 10.0.0.5
     Issue {
+        /// Directory of the CA
         #[arg(long, default_value = "tls")]
         dir: PathBuf,
+        /// Role that the certificate grants
         #[arg(long, value_parser = ["gateway", "bookie", "metadata", "client", "admin"])]
         role: String,
+        /// Node or user name; also the name of the output files
         #[arg(long)]
         name: String,
+        /// Host name or IP address (subject alternative name); repeat the flag for each one
         #[arg(long = "san", value_name = "HOST", required = true)]
         hosts: Vec<String>,
-        /// Where to write NAME.pem and NAME.key [default: the folder of the authority]
+        /// Directory for NAME.pem and NAME.key [default: the directory of the CA]
         #[arg(long)]
         into: Option<PathBuf>,
     },

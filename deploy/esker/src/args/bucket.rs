@@ -9,20 +9,21 @@ use crate::commands::quorum_of_topics;
 
 #[derive(Subcommand)]
 pub enum Bucket {
-    /// Create it if there is none, have abandoned uploads removed, warn of rules that delete or archive, look at versioning.
-    /// Credentials are AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, keys of AWS_PROFILE, or the role of the pod or machine.
-    /// Example: esker bucket setup s3://logs/prod?region=eu-central-1
+    /// Create an S3 bucket if it does not exist, add a rule for incomplete uploads, and check lifecycle rules and
+    /// versioning. Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_PROFILE, or the role of the
+    /// pod or instance. Example: esker bucket setup s3://logs/prod?region=eu-central-1
     Setup {
+        /// Bucket URL
         #[arg(value_name = "URL")]
         url: String,
         #[command(flatten)]
         output: Output,
     },
-    /// Delete what nothing in the cluster's bucket reaches, such as objects of a gateway that died before it could commit
-    /// them, once they are older than objects.sweep-age. Gateways do so by themselves every objects.sweep-interval.
-    /// Example: esker bucket sweep --dry-run
+    /// Delete unreferenced objects that are older than gateway.objects.sweep-age, such as uploads of a gateway that
+    /// crashed. Gateways do this automatically every gateway.objects.sweep-interval. Example: esker bucket sweep
+    /// --dry-run
     Sweep {
-        /// Say what would be deleted
+        /// List the unreferenced objects and delete nothing
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
@@ -33,7 +34,7 @@ pub enum Bucket {
     /// List the metadata backups in a bucket, newest first; `esker recover --backup` takes their names.
     /// Example: esker bucket backups --from s3://logs/prod?region=eu-central-1
     Backups {
-        /// The bucket
+        /// Bucket URL
         #[arg(long, value_name = "URL")]
         from: String,
         #[command(flatten)]
@@ -43,9 +44,10 @@ pub enum Bucket {
     /// range, lists the unreadable offsets, and asks for confirmation. Readable offsets are never declared lost.
     /// Example: esker bucket declare-lost logs/0 --from 1000 --to 2000
     DeclareLost(DeclareLost),
-    /// Try reading, writing, conditional creation, ranged reads, uploads in parts and deleting, each by name.
+    /// Test that a bucket supports reads, writes, conditional creates, range reads, multipart uploads and deletes.
     /// Example: esker bucket check file:///srv/esker
     Check {
+        /// Bucket URL
         #[arg(value_name = "URL")]
         url: String,
         #[command(flatten)]
@@ -55,6 +57,7 @@ pub enum Bucket {
 
 #[derive(Args)]
 pub struct DeclareLost {
+    /// Partition to check
     #[arg(value_name = "TOPIC/PARTITION")]
     pub partition: String,
     /// Start the check at this offset
@@ -77,20 +80,21 @@ pub struct DeclareLost {
 
 #[derive(Subcommand)]
 pub enum Object {
-    /// Print what an object holds: segments, offsets, times, block index, and the records if asked.
-    /// Example: esker object dump s3://logs/prod/0/7/4/3-1?region=eu-central-1
+    /// Print an object's segments, offsets, timestamps and block index. Example: esker object dump
+    /// s3://logs/prod/0/7/4/3-1?region=eu-central-1
     Dump {
-        /// A file, or the URL of a store with the object's key behind it
+        /// A file, or a bucket URL followed by the object's key
         #[arg(value_name = "FILE-or-URL")]
         object: String,
-        /// Read the blocks too, and print every record
+        /// Also print every record
         #[arg(long)]
         records: bool,
         #[command(flatten)]
         output: Output,
     },
-    /// Check every checksum, the order of entries and batches, and the digest. Example: esker object verify 3-1
+    /// Verify an object's checksums, entry order and digest. Example: esker object verify 3-1
     Verify {
+        /// A file, or a bucket URL followed by the object's key
         #[arg(value_name = "FILE-or-URL")]
         object: String,
         #[command(flatten)]
@@ -98,33 +102,32 @@ pub enum Object {
     },
 }
 
-/// Topics, settings and all records that were in the bucket come back, at their offsets; what was on the lost storage nodes
-/// alone is declared lost, and new records go on behind it. Stop what is left of the lost cluster before, its gateways
-/// above all: from now on it deletes nothing in the bucket, but it would go on to serve its clients.
+/// Restores topics, configs and all records in the bucket, at their original offsets. Stop all nodes of the old cluster
+/// first: its gateways would otherwise keep serving clients.
 ///
-/// Only what the store says is not there, or what is damaged, is given up. If it refuses to show an object (a disabled key, an
-/// archived object, missing permission), nothing is recovered, and the reason is told.
+/// Only missing or corrupt objects are declared lost. If the store denies access to an object (a disabled key, an
+/// archived object, a missing permission), the command fails and restores nothing.
 #[derive(Args)]
 #[command(after_help = "Example: esker recover --from s3://logs/prod?region=eu-central-1 --dry-run
          esker recover --from s3://logs/prod?region=eu-central-1 --data esker-data --give-up-bookies")]
 pub struct Recover {
-    /// The bucket of the lost cluster
+    /// Bucket URL of the cluster to restore
     #[arg(long, value_name = "URL")]
     pub from: String,
-    /// Folder of a new standalone broker; its metadata must not exist yet
+    /// Restore into this directory, for `esker standalone`; it must not contain metadata
     #[arg(long, default_value = "esker-data")]
     pub data: PathBuf,
-    /// Instead of a folder: blank metadata nodes that run
+    /// Restore into these running metadata nodes, which must have empty data directories
     #[arg(long, value_name = "NAME=ADDRESS", value_delimiter = ',', conflicts_with = "data")]
     pub voters: Vec<String>,
-    /// A certain copy of the metadata instead of the newest, as named in the bucket: metadata/...
+    /// Use this metadata backup instead of the newest; `esker bucket backups` lists them
     #[arg(long, value_name = "NAME")]
     pub backup: Option<String>,
-    /// Copies and acks of all topics, for a cluster of another size than the lost one
+    /// Set the write quorum and ack quorum of all topics, for a cluster of a different size
     #[arg(long = "quorum", value_name = "W/A", value_parser = quorum_of_topics)]
     pub quorum_of_topics: Option<esker_types::Quorum>,
-    /// The data of the lost cluster's storage nodes may go: what they hold and no object does is not asked for, even if
-    /// their disks are there
+    /// Declare the old bookies' data lost, even if their disks still exist. Records that are not in the bucket are
+    /// discarded
     #[arg(long)]
     pub give_up_bookies: bool,
     /// Create a copy that reads the bucket and never changes it. The original cluster can keep running
@@ -136,7 +139,7 @@ pub struct Recover {
     /// How long to wait for a reply from the original cluster before assuming that it is down
     #[arg(long, value_name = "DURATION", default_value = "5s")]
     pub probe_timeout: esker_types::Interval,
-    /// Say what would come back, and change nothing
+    /// List what would be restored and change nothing
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]

@@ -5,12 +5,12 @@ use super::{Connect, Output, Quorum};
 
 #[derive(Args)]
 pub struct Check {
-    /// The least that counts: `page` leaves out what has time until tomorrow
+    /// Lowest severity to report; `page` omits warnings
     #[arg(long, value_enum, default_value_t = Urgency::Warn)]
     pub severity: Urgency,
     #[command(flatten)]
     pub connect: Connect,
-    /// Asked if no gateway answers
+    /// Used if no gateway responds
     #[command(flatten)]
     pub quorum: Quorum,
     #[command(flatten)]

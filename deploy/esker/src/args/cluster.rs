@@ -11,6 +11,7 @@ use super::{Check, Connect, Output};
 pub enum MetadataAdmin {
     /// Add a running metadata node to the quorum. Example: esker metadata add metadata-4=10.0.0.4:4441
     Add {
+        /// Name and internal address of the node
         #[arg(value_name = "NAME=ADDRESS")]
         node: String,
         #[command(flatten)]
@@ -18,11 +19,12 @@ pub enum MetadataAdmin {
     },
     /// Remove a node from the quorum. Example: esker metadata remove metadata-2
     Remove {
+        /// Name of the node
         name: String,
         #[command(flatten)]
         reach: Reach,
     },
-    /// Members of the quorum. Example: esker metadata list
+    /// List the members of the quorum. Example: esker metadata list
     List {
         #[command(flatten)]
         reach: Reach,
@@ -34,19 +36,19 @@ pub enum MetadataAdmin {
 /// How to reach the metadata quorum itself: its ports are for nodes, so it is asked with a node's certificate.
 #[derive(Args, Clone)]
 pub struct Quorum {
-    /// Internal addresses of metadata nodes
+    /// Internal addresses of metadata nodes, comma-separated
     #[arg(long, env = "ESKER_METADATA", default_value = "127.0.0.1:4441", value_delimiter = ',')]
     pub metadata: Vec<String>,
-    /// Certificate authority of the nodes
+    /// CA certificate of the cluster
     #[arg(long)]
     pub tls_ca: Option<PathBuf>,
-    /// A certificate with the role `admin`
+    /// Client certificate with the role `admin`
     #[arg(long)]
     pub tls_cert: Option<PathBuf>,
-    /// Its key
+    /// Private key of --tls-cert
     #[arg(long)]
     pub tls_key: Option<PathBuf>,
-    /// Folder of `esker tls init`, whose certificates count where none are named
+    /// Directory of `esker tls init`; supplies the certificates that no option names
     #[arg(long, value_name = "DIR", default_value = "tls")]
     pub tls_dir: PathBuf,
 }
@@ -99,17 +101,18 @@ impl Args for Way {
 
 #[derive(Subcommand)]
 pub enum Cluster {
-    /// Give birth to a cluster, once. Example: esker cluster init --voters metadata-1=127.0.0.1:4441
+    /// Bootstrap a new cluster. Example: esker cluster init --voters metadata-1=127.0.0.1:4441
     Init {
+        /// Names and internal addresses of the metadata nodes, comma-separated
         #[arg(long, value_name = "NAME=ADDRESS", value_delimiter = ',', required = true)]
         voters: Vec<String>,
-        /// Succeed if one of the voters belongs to a cluster already
+        /// Succeed without a change if the cluster is already bootstrapped
         #[arg(long)]
         if_needed: bool,
-        /// Create topics when Kafka clients first name them (auto.create.topics.enable)
+        /// Create topics automatically (auto.create.topics.enable)
         #[arg(long)]
         auto_create_topics: bool,
-        /// Partitions of a topic that is made without saying how many
+        /// Default number of partitions of a topic (num.partitions)
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         default_partitions: u32,
         #[command(flatten)]
@@ -117,35 +120,36 @@ pub enum Cluster {
         #[command(flatten)]
         output: Output,
     },
-    /// Roles, health, owners. Example: esker cluster status
+    /// Show the cluster's health, nodes and storage. Example: esker cluster status
     Status {
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         output: Output,
     },
-    /// Which partitions will move to another gateway, and why; how busy gateways are. Example: esker cluster plan
+    /// Show each gateway's load and the planned partition moves. Example: esker cluster plan
     Plan {
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         output: Output,
     },
-    /// What each topic costs in a month, by the gateways' [gateway.prices]. Example: esker cluster bill
+    /// Estimate each topic's monthly cost from gateway.prices. Example: esker cluster bill
     Bill {
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         output: Output,
     },
-    /// Conditions that began and ended, nodes that came and went. Example: esker cluster events | tail
+    /// List recent events: conditions and node state changes. Example: esker cluster events | tail
     Events {
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         output: Output,
     },
-    /// Whether a person is needed: exit status 1, and what to do. Example: esker cluster check || mail -s esker admin
+    /// List conditions that need operator action; exit status 1 if there is one. Example: esker cluster check || mail
+    /// -s esker admin
     Check(Check),
     /// Test every gateway, listener, zone and the bucket with a temporary topic. Example: esker cluster verify
     Verify(super::Verify),
@@ -154,7 +158,7 @@ pub enum Cluster {
         #[command(flatten)]
         connect: Connect,
     },
-    /// Allow the formats of the newest version, after every node runs it. Example: esker cluster finalize
+    /// Finalize an upgrade: raise cluster.version after all nodes run the new release. Example: esker cluster finalize
     Finalize {
         #[command(flatten)]
         reach: Reach,

@@ -6,29 +6,33 @@ use super::{Connect, Output};
 
 #[derive(Subcommand)]
 pub enum Config {
-    /// Check a file. Example: esker config check --role bookie bookie.toml
+    /// Validate a configuration file. Example: esker config check --role bookie bookie.toml
     Check {
+        /// TOML configuration file
         file: PathBuf,
+        /// Role that the file configures [default: detected from the file]
         #[arg(long, value_enum)]
         role: Option<RoleName>,
+        /// Override a configuration key, as KEY=VALUE
         #[arg(long = "set")]
         sets: Vec<String>,
     },
-    /// The keys that operators change, each with its value and reason; or those in force at a node that runs, each with
-    /// whence it comes. Examples: esker config show --role bookie; esker config show --node bookie-1
+    /// List configuration keys with their defaults, or show a running node's effective configuration. Examples: esker
+    /// config show --role bookie; esker config show --node bookie-1
     Show(Box<Show>),
 }
 
 #[derive(Args)]
 pub struct Show {
-    /// Show what this file sets instead of the defaults
+    /// Show this file's values instead of the defaults
     pub file: Option<PathBuf>,
+    /// List the keys of this role
     #[arg(long, value_enum, required_unless_present_any = ["file", "node"])]
     pub role: Option<RoleName>,
-    /// Ask this node what is in force there; ROLE/NAME where nodes of two roles have the name
+    /// Show this node's effective configuration; use ROLE/NAME if the name is ambiguous
     #[arg(long, value_name = "NAME", conflicts_with_all = ["file", "role"])]
     pub node: Option<String>,
-    /// Show every key
+    /// Show all keys, not only the common ones
     #[arg(long)]
     pub all: bool,
     /// With --node

@@ -6,19 +6,19 @@ use super::{Connect, Output, Quorum};
 
 #[derive(Subcommand)]
 pub enum Debug {
-    /// Pack what the cluster tells of itself into one file, for somebody who helps. No records and no secrets are in it; what
-    /// does not answer is named in it. Example: esker debug bundle
+    /// Collect status, configuration, metrics and warnings of all nodes into one archive. It contains no records and no
+    /// secrets, and lists the nodes that did not respond. Example: esker debug bundle
     Bundle(Bundle),
 }
 
 #[derive(Args)]
 pub struct Bundle {
-    /// Where it goes; - is standard output [default: esker-debug-TIME.tar.gz in this folder]
+    /// Output file; - is standard output [default: esker-debug-TIME.tar.gz]
     #[arg(long, value_name = "FILE")]
     pub output: Option<PathBuf>,
     #[command(flatten)]
     pub connect: Connect,
-    /// Asked if no gateway answers
+    /// Used if no gateway responds
     #[command(flatten)]
     pub quorum: Quorum,
     #[command(flatten)]

@@ -6,20 +6,23 @@ use super::{Connect, Output};
 
 #[derive(Subcommand)]
 pub enum BookieAdmin {
-    /// Storage nodes with state and space. Example: esker bookie list
+    /// List bookies with their state and disk usage. Example: esker bookie list
     List {
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         output: Output,
     },
-    /// Place no new segments on a node, and copy what it holds to others. Example: esker bookie drain bookie-2 --wait
+    /// Decommission a bookie: stop placing segments on it and re-replicate its data. Example: esker bookie drain
+    /// bookie-2 --wait
     Drain {
+        /// Name of the bookie
         #[arg(value_name = "NAME")]
         id: String,
+        /// Cancel the drain
         #[arg(long, conflicts_with = "wait")]
         undo: bool,
-        /// Show how much is left, and end when the node can be stopped
+        /// Show progress, and wait until the bookie can be stopped
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
@@ -27,22 +30,24 @@ pub enum BookieAdmin {
         #[command(flatten)]
         output: Output,
     },
-    /// Let a bookie whose disk is gone start with an empty one, once; the others copy to it what it had. The old disk is never
-    /// taken again. Example: esker bookie replace bookie-2
+    /// Allow a bookie to start once with an empty disk; its segments are re-replicated. The old disk is never accepted
+    /// again. Example: esker bookie replace bookie-2
     Replace {
+        /// Name of the bookie
         name: String,
-        /// Also if it may have records that too few others have
+        /// Proceed even if too few other bookies hold its records
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         connect: Connect,
     },
-    /// Give up records that only bookies have which are gone for good, so that the partition serves again. Says first what
-    /// would be lost, and asks. Example: esker bookie force-close logs/0
+    /// Declare records lost whose bookies are permanently lost, so that the partition can continue. Lists the offsets
+    /// and asks for confirmation. Example: esker bookie force-close logs/0
     ForceClose {
+        /// Partition that is stalled
         #[arg(value_name = "TOPIC/PARTITION")]
         partition: String,
-        /// Don't ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -54,16 +59,18 @@ pub enum BookieAdmin {
 
 #[derive(Subcommand)]
 pub enum GatewayAdmin {
-    /// Brokers with the number of partitions each owns. Example: esker gateway list
+    /// List gateways with the number of partitions that each leads. Example: esker gateway list
     List {
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
         output: Output,
     },
-    /// Move all partitions away from a broker. Example: esker gateway drain gateway-2
+    /// Move all partitions off a gateway. Example: esker gateway drain gateway-2
     Drain {
+        /// Name of the gateway
         name: String,
+        /// Cancel the drain
         #[arg(long)]
         undo: bool,
         #[command(flatten)]
@@ -73,9 +80,10 @@ pub enum GatewayAdmin {
 
 #[derive(Subcommand)]
 pub enum NodeAdmin {
-    /// Take a gateway or bookie that will not come back off all lists. Gateways that were stopped in order are forgotten after
+    /// Remove a permanently lost gateway or bookie. A gateway that shut down gracefully is removed automatically after
     /// a day. Example: esker node forget bookie-2
     Forget {
+        /// Name of the node
         name: String,
         #[command(flatten)]
         connect: Connect,

@@ -9,19 +9,24 @@ use super::{Cli, Output};
 
 #[derive(Subcommand)]
 pub enum Profiles {
-    /// Name a cluster for --cluster and ESKER_CLUSTER. Example: esker profile set prod --server 10.0.0.1:4433 --ca tls/ca.pem
+    /// Save connection options for --cluster and ESKER_CLUSTER. Example: esker profile set prod --server 10.0.0.1:4433
+    /// --ca tls/ca.pem
     Set {
+        /// Profile name
         name: String,
         #[command(flatten)]
         cluster: Box<Profile>,
     },
-    /// Example: esker profile list
+    /// List profiles. Example: esker profile list
     List {
         #[command(flatten)]
         output: Output,
     },
-    /// Example: esker profile remove prod
-    Remove { name: String },
+    /// Delete a profile. Example: esker profile remove prod
+    Remove {
+        /// Profile name
+        name: String,
+    },
 }
 
 /// The command line of this process, which ends here if its usage is wrong.

@@ -6,54 +6,54 @@ use clap::{Args, Subcommand};
 
 use super::{Connect, Output};
 
-/// Who it is, where the cluster wants to know. Without any of these: the administrator whose certificate lies beside that of the
-/// authority, if there is one.
+/// Credentials. Without any, the CLI uses the admin certificate next to the CA certificate, if there is one.
 #[derive(Args, Clone)]
 pub struct Identity {
-    /// User to log in as, where the cluster wants a login
+    /// User name for SCRAM authentication
     #[arg(long, env = "ESKER_USER", requires = "password_file")]
     pub user: Option<String>,
-    /// File that holds the user's password in one line
+    /// File that contains the password, on one line
     #[arg(long, env = "ESKER_PASSWORD_FILE", value_name = "FILE")]
     pub password_file: Option<PathBuf>,
-    /// File that holds a token of an identity provider, in place of user and password
+    /// File that contains an OAuth access token
     #[arg(long, env = "ESKER_TOKEN_FILE", value_name = "FILE", conflicts_with = "user")]
     pub token_file: Option<PathBuf>,
-    /// Certificate to show, PEM, in place of user and password
+    /// Client certificate for mutual TLS (PEM)
     #[arg(long, env = "ESKER_CERT", value_name = "FILE", requires = "key", conflicts_with_all = ["user", "token_file"])]
     pub cert: Option<PathBuf>,
-    /// Its key, PEM
+    /// Private key of --cert (PEM)
     #[arg(long, env = "ESKER_KEY", value_name = "FILE", requires = "cert")]
     pub key: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
 pub enum User {
-    /// Make a user, or change one. Example: esker user set ann --new-password-file ann.txt
+    /// Create or change a user. Example: esker user set ann --new-password-file ann.txt
     Set {
+        /// User name
         name: String,
-        /// The new password, in a file of one line; "-" reads it from stdin
+        /// File that contains the new password, on one line; - is standard input
         #[arg(long, value_name = "FILE")]
         new_password_file: Option<PathBuf>,
-        /// Whether the user may do everything
+        /// Make the user a superuser; with a tenant, an admin of that tenant
         #[arg(long, value_name = "BOOL")]
         admin: Option<bool>,
-        /// Whether the user is kept out
+        /// Disable the user: close its connections and reject authentication
         #[arg(long, value_name = "BOOL")]
         disabled: Option<bool>,
-        /// Whose names the user works with: those that begin with TENANT and a dot. "" takes the user out
+        /// Assign the user to a tenant, which owns the names that start with TENANT and a dot; "" removes it
         #[arg(long)]
         tenant: Option<String>,
-        /// What rules for Group:NAME mean too; several separated by commas, "" for none
+        /// Set the user groups for Group:NAME ACLs, comma-separated; "" for none
         #[arg(long, value_name = "NAMES")]
         groups: Option<String>,
-        /// End what the user has open; without, a new password holds from the next login on
+        /// Close the user's connections. By default, a new password applies from the next authentication
         #[arg(long)]
         now: bool,
         #[command(flatten)]
         connect: Connect,
     },
-    /// All users. Example: esker user list
+    /// List users. Example: esker user list
     List {
         #[command(flatten)]
         connect: Connect,
@@ -62,6 +62,7 @@ pub enum User {
     },
     /// Delete a user and reject its password, tokens and certificates. Example: esker user delete ann
     Delete {
+        /// User name
         name: String,
         #[command(flatten)]
         connect: Connect,
@@ -70,10 +71,10 @@ pub enum User {
 
 #[derive(Subcommand)]
 pub enum Quota {
-    /// Bound what somebody uses up in a second, in each gateway. Example: esker quota set --for-user billing producer_byte_rate=10MB
+    /// Set a quota, which applies per gateway. Example: esker quota set --for-user billing producer_byte_rate=10MB
     Set {
-        /// producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate or connection_creation_rate, and
-        /// how much; without a value it is not bounded any more
+        /// producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate or
+        /// connection_creation_rate, with its limit; an empty value removes the quota
         #[arg(value_name = "KEY=VALUE", required = true)]
         rates: Vec<String>,
         #[command(flatten)]
@@ -81,7 +82,7 @@ pub enum Quota {
         #[command(flatten)]
         connect: Connect,
     },
-    /// All quotas. Example: esker quota list
+    /// List quotas. Example: esker quota list
     List {
         #[command(flatten)]
         connect: Connect,
@@ -90,29 +91,30 @@ pub enum Quota {
     },
 }
 
-/// Whose quota it is. An empty name: all those who have none of their own.
+/// The entity that a quota applies to. An empty name sets the default.
 #[derive(Args)]
 pub struct Whose {
+    /// Apply to this user; "" sets the default for all users
     #[arg(long, value_name = "USER")]
     pub for_user: Option<String>,
-    /// What a client calls itself; with --for-user, of that user alone
+    /// Apply to this client id; with --for-user, only for that user
     #[arg(long, value_name = "ID")]
     pub for_client: Option<String>,
-    /// From where connections come
+    /// Apply to connections from this IP address
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["for_user", "for_client"])]
     pub for_address: Option<String>,
-    /// All users of a tenant together
+    /// Apply to all users of this tenant together
     #[arg(long, value_name = "TENANT", conflicts_with_all = ["for_user", "for_client", "for_address"])]
     pub for_tenant: Option<String>,
 }
 
 #[derive(Subcommand)]
 pub enum Acl {
-    /// Let somebody do something. Example: esker acl allow User:ann read,write 'topic:orders-*'
+    /// Add an allow ACL. Example: esker acl allow User:ann read,write 'topic:orders-*'
     Allow(Rule),
-    /// Keep somebody from doing something, whatever else allows it. Example: esker acl deny User:ann delete 'topic:*'
+    /// Add a deny ACL, which overrides allow ACLs. Example: esker acl deny User:ann delete 'topic:*'
     Deny(Rule),
-    /// All rules, or those about somebody or something. Example: esker acl list --principal User:ann
+    /// List ACLs. Example: esker acl list --principal User:ann
     List {
         #[command(flatten)]
         which: Which,
@@ -121,11 +123,11 @@ pub enum Acl {
         #[command(flatten)]
         output: Output,
     },
-    /// Delete rules, and show them. Example: esker acl delete --principal User:ann --resource topic:orders
+    /// Delete the matching ACLs and list them. Example: esker acl delete --principal User:ann --resource topic:orders
     Delete {
         #[command(flatten)]
         which: Which,
-        /// All rules of the cluster
+        /// Delete all ACLs of the cluster
         #[arg(long, conflicts_with_all = ["principal", "resource"])]
         all: bool,
         #[command(flatten)]
@@ -137,15 +139,15 @@ pub enum Acl {
 
 #[derive(Args)]
 pub struct Rule {
-    /// User:NAME, or User:* for everybody
+    /// User:NAME, Group:NAME, Tenant:NAME, or User:* for all users
     pub principal: String,
-    /// all, read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write;
-    /// several separated by commas
+    /// Comma-separated: all, read, write, create, delete, alter, describe, describe-configs, alter-configs,
+    /// cluster-action, idempotent-write
     #[arg(value_delimiter = ',', required = true)]
     pub operations: Vec<String>,
-    /// topic:NAME, group:NAME, transaction:NAME or cluster; a name that ends in * means all that begin like this
+    /// topic:NAME, group:NAME, transaction:NAME or cluster; a trailing * makes the name a prefix
     pub resource: String,
-    /// Only from this address
+    /// Apply only to clients at this IP address
     #[arg(long, default_value = "*", value_name = "ADDRESS")]
     pub host: String,
     #[command(flatten)]
@@ -154,10 +156,10 @@ pub struct Rule {
 
 #[derive(Args)]
 pub struct Which {
-    /// User:NAME, as the rule has it
+    /// Match this principal exactly, for example User:ann
     #[arg(long)]
     pub principal: Option<String>,
-    /// As the rule has it: topic:NAME, topic:PREFIX*, group:NAME, transaction:NAME or cluster
+    /// Match this resource exactly: topic:NAME, topic:PREFIX*, group:NAME, transaction:NAME or cluster
     #[arg(long)]
     pub resource: Option<String>,
 }

@@ -9,18 +9,19 @@ use super::{Connect, Output};
 #[command(after_help = "Examples: esker top --by client
           esker top --once --json | jq -r 'select(.bytes_in_per_second > 1e6) | .topic'")]
 pub struct Top {
+    /// Group the traffic by this dimension
     #[arg(long, value_enum, default_value_t = By::Topic)]
     pub by: By,
-    /// Show it once and end
+    /// Print once and exit
     #[arg(long)]
     pub once: bool,
-    /// Pause between two looks
+    /// Refresh interval
     #[arg(long, default_value = "2s", conflicts_with = "once")]
     pub interval: esker_types::Interval,
-    /// Most that are shown; 0 for all [default: 20, and with --once or --json all]
+    /// Maximum number of rows; 0 for all [default: 20; all with --once or --json]
     #[arg(long)]
     pub rows: Option<usize>,
-    /// Topics that the cluster keeps for itself too
+    /// Include internal topics
     #[arg(long)]
     pub internal: bool,
     #[command(flatten)]
@@ -52,14 +53,14 @@ impl From<By> for UsageBy {
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Order {
     Name,
-    /// Bytes a second from producers
+    /// Bytes per second from producers
     In,
-    /// Bytes a second to readers
+    /// Bytes per second to consumers
     Out,
     /// Bytes on bookies
     Bookies,
     /// Bytes in the bucket
     Bucket,
-    /// Records that the slowest group has still to read
+    /// Lag of the slowest consumer group, in records
     Lag,
 }
