@@ -1,5 +1,6 @@
 //! The store over the network: finds the leader, follows its redirects, repeats only what is safe to repeat.
 
+mod dial;
 mod leader;
 mod propose;
 mod watch;
@@ -112,9 +113,11 @@ impl Inner {
         let mut tries = 0;
         loop {
             let server = self.leader.target();
-            let left = deadline.saturating_duration_since(Instant::now());
-            let limit = self.config.call_timeout.min(left);
-            let call = self.pool.call(&server, Role::Metadata, code, &envelope, vec![body.clone()], limit);
+            let call = async {
+                self.dial(&server).await?;
+                let limit = self.config.call_timeout.min(deadline.saturating_duration_since(Instant::now()));
+                self.pool.call(&server, Role::Metadata, code, &envelope, vec![body.clone()], limit).await
+            };
             let problem = match call.await {
                 Ok(frame) => return self.answered(&server, &frame, repeat),
                 Err(RpcError::Remote(info)) => match class(&info) {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use esker_metadata_core::{Change, Delta, State};
-use esker_net::{Address, Link};
+use esker_net::Link;
 use esker_types::backoff::Backoff;
-use esker_types::{Frame, Role, opcode};
+use esker_types::{Frame, opcode};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -34,9 +34,12 @@ async fn follow_for_ever(inner: &Inner, to: &mpsc::Sender<WatchEvent>) {
     let mut revision = 0;
     let mut pause = Backoff::new(inner.config.retry_pause, PAUSE_MAX);
     loop {
-        let server = inner.leader.any();
+        let (server, link) = inner.dial_any().await;
         let before = revision;
-        let why = follow(inner, &server, &mut revision, to).await;
+        let why = match link {
+            Ok(link) => follow(link, &mut revision, to).await,
+            Err(error) => error.to_string(),
+        };
         if to.is_closed() {
             return;
         }
@@ -49,11 +52,8 @@ async fn follow_for_ever(inner: &Inner, to: &mpsc::Sender<WatchEvent>) {
 }
 
 /// Passes on events of one link until it breaks; says why it did. `revision` is what the watcher holds.
-async fn follow(inner: &Inner, server: &Address, revision: &mut u64, to: &mpsc::Sender<WatchEvent>) -> String {
-    let Link { tx, mut rx, .. } = match inner.pool.network().connect(server, Role::Metadata).await {
-        Ok(link) => link,
-        Err(error) => return error.to_string(),
-    };
+async fn follow(link: Link, revision: &mut u64, to: &mpsc::Sender<WatchEvent>) -> String {
+    let Link { tx, mut rx, .. } = link;
     let request = pack(opcode::metadata::WATCH, 1, &WatchRequest { from: *revision });
     if let Err(error) = tx.send(request).await {
         return error.to_string();

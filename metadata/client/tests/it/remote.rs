@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use esker_metadata_client::{Fault, MetadataStore, ProposeError, View, conformance};
+use esker_metadata_client::{Fault, MetadataStore, ProposeError, RemoteConfig, RemoteStore, View, conformance};
 use esker_metadata_core::{AllocProducerIds, Answer, Command, Query, SummaryQuery};
+use esker_net::{Identity, NetConfig, Network};
+use esker_types::{BootId, Role};
 use tokio_util::sync::CancellationToken;
 
 use crate::server::{Quorum, address};
@@ -50,6 +53,27 @@ async fn a_dead_node_is_passed_over() {
     assert!(matches!(store.read(Query::Summary(SummaryQuery {})).await, Ok(Answer::Summary(_))));
     store.propose(ids(1)).await.unwrap();
     assert_eq!(store.leader(), Some(address(2)));
+}
+
+#[tokio::test]
+async fn requests_and_watches_do_not_wait_for_a_dial_that_hangs() {
+    let quorum = quorum(1).await;
+    // It never accepts, and no timeout ends the dial.
+    let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let never = Duration::from_secs(3600);
+    let client = || {
+        let net = NetConfig { connect_timeout: never, hello_timeout: never, ..NetConfig::default() };
+        let network = Network::with_hub(Identity::new(Role::Gateway, "test", BootId([7; 16])), net, quorum.hub.clone());
+        let servers = vec![mute.local_addr().unwrap().into(), address(0)];
+        RemoteStore::new(network, RemoteConfig { call_timeout: never, deadline: never, ..RemoteConfig::new(servers) })
+    };
+    let (proposing, watching, cancel) = (client(), client(), CancellationToken::new());
+    let both = async {
+        proposing.propose(ids(1)).await.unwrap();
+        View::follow(&watching, cancel.clone()).ready().await;
+    };
+    tokio::time::timeout(Duration::from_secs(60), both).await.expect("the second node answers");
+    cancel.cancel();
 }
 
 #[tokio::test]
