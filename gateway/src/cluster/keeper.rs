@@ -126,6 +126,10 @@ impl Keeper {
             self.shards.tell_all(|| Control::Session(Some((gateway, session)))).await;
             let keeper = SessionKeeper::start(self.store.clone(), session, self.boot, SESSION_TTL);
             self.follow(session, &keeper).await;
+            // A cancelled task is polled once more. A new session would take partitions that nothing serves.
+            if self.cancel.is_cancelled() {
+                return;
+            }
             tracing::warn!(%session, "session lost: letting all partitions go");
             self.metrics.sessions_lost.inc();
             self.registration.send_replace(Registration { gateway, session: None });

@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use esker_client::{Client, ReadError, ReaderConfig, Start};
 use esker_kafka::{code, fetch};
-use esker_metadata_core::{ExpireSession, GatewayRecord, RegisterGateway};
-use esker_types::BootId;
 use esker_wire::batch::{DecodeLimits, Record, split};
 
 use crate::kafka_client::{Kafka, fetch_of};
@@ -88,15 +86,7 @@ pub async fn roll(world: &World, client: &Client, topic: &str) {
 pub fn kill_gateways(world: &mut World) {
     let killed = std::mem::take(&mut world.gateways);
     killed.values().for_each(|running| running.cancel.cancel());
-    for name in killed.keys() {
-        let expire = || ExpireSession { session: world.session(name) }.into();
-        // A cancelled task is polled once more. Registering another boot keeps it from opening a new session.
-        let GatewayRecord { addresses, zone, version, .. } =
-            world.store.inspect(|state| GatewayRecord::clone(state.gateway_by_name(name).expect("registered")));
-        let register = RegisterGateway { name: name.clone(), boot: BootId([0xff; 16]), addresses, zone, version };
-        world.store.apply(vec![expire(), register.into()]);
-        world.store.apply(vec![expire()]);
-    }
+    killed.keys().for_each(|name| world.expire(world.session(name)));
 }
 
 /// Polls until the condition holds. A timeout names the caller.
