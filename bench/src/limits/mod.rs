@@ -103,7 +103,7 @@ async fn written(client: &Client, time: Duration) -> Result<f64> {
         producer: ProducerConfig { batch_bytes: 1 << 20, ..ProducerConfig::default() },
     };
     let outcome = produce::run(client, &plan, || {}).await?;
-    client.admin().delete_topic(&topic).await?;
+    purge(client, &topic).await?;
     Ok(outcome.megabytes_per_second)
 }
 
@@ -130,8 +130,18 @@ async fn read(client: &Client, time: Duration) -> Result<f64> {
         history: None,
     };
     let outcome = consume::run(client, &plan).await?;
-    client.admin().delete_topic(&topic).await?;
+    purge(client, &topic).await?;
     Ok(outcome.megabytes_per_second)
+}
+
+/// In its grace period the topic would be offloaded during the next measurement.
+async fn purge(client: &Client, topic: &str) -> Result<()> {
+    let id = client.admin().describe_topic(topic).await?.id;
+    client.admin().delete_topic(topic).await?;
+    match client.admin().purge_topic(topic, Some(&id)).await {
+        Err(error) if error.code() != Some(esker_client::ErrorCode::UnknownOpcode) => Err(error.into()),
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]

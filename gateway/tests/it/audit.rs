@@ -19,7 +19,7 @@ use crate::kafka_login;
 use crate::world::{World, producer, read_all, send, within};
 
 /// The records as `event who from what`, once one of them ends with `last`.
-async fn audit_until(world: &World, client: &Client, last: &str) -> Vec<String> {
+pub async fn audit_until(world: &World, client: &Client, last: &str) -> Vec<String> {
     let line = |record: String| {
         let record: serde_json::Value = serde_json::from_str(&record).expect("JSON");
         ["event", "who", "from", "what"].map(|key| record[key].as_str().expect("text")).join(" ")

@@ -46,6 +46,7 @@ mod produce;
 mod tenant_isolation;
 mod tokens;
 mod transactions;
+mod undelete;
 mod unreadable_objects;
 mod usage;
 mod world;

@@ -20,6 +20,7 @@ mod standalone;
 mod stored;
 mod support;
 mod top;
+mod undo;
 mod upkeep;
 mod verify;
 mod wait_for_dns;

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::support::{ESKER, Standalone, client, ok, refused, text};
 
-fn documents(output: Vec<u8>) -> Vec<Value> {
+pub fn documents(output: Vec<u8>) -> Vec<Value> {
     let text = String::from_utf8(output).expect("text");
     text.lines().map(|line| serde_json::from_str(line).expect("a JSON document a line")).collect()
 }
@@ -88,7 +88,7 @@ fn refused_last(output: &Output, why: &str) {
 }
 
 /// Waits until a copy of the metadata that knows the topic is in the bucket.
-fn backed_up(url: &str, topic: &str) {
+pub fn backed_up(url: &str, topic: &str) {
     until("a copy of the metadata is in the bucket", || {
         let output = run(&["--from", url, "--dry-run", "--json", "--data", "/nonexistent"]);
         output.status.success()
@@ -99,7 +99,7 @@ fn backed_up(url: &str, topic: &str) {
 }
 
 /// Names of all that is in a folder, and hashes of what it says.
-fn names(folder: &Path) -> BTreeMap<String, u64> {
+pub fn names(folder: &Path) -> BTreeMap<String, u64> {
     let (mut found, mut open) = (BTreeMap::new(), vec![folder.to_owned()]);
     while let Some(dir) = open.pop() {
         for entry in std::fs::read_dir(dir).expect("readable").flatten() {
