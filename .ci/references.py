@@ -188,7 +188,7 @@ def describe_configs(address: tuple[str, int], resource: int, name: str) -> list
 
 def topic_configs(address: tuple[str, int]) -> str:
     def tables(configs: list[tuple[str, str, str, str, bool]]) -> list[str]:
-        ignored = [config[:4] for config in configs if config[3].startswith(("Ignored.", "Kept for tools."))]
+        ignored = [config[:4] for config in configs if config[3].startswith("Ignored.")]
         effective = [config[:4] for config in configs if config[:4] not in ignored]
         return [table(("Config", "Type", "Default", "Description"), rows) for rows in (effective, ignored)]
 

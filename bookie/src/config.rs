@@ -7,70 +7,69 @@ use esker_types::units::{ByteCount, Interval};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A storage node: its identity, where it listens, and what it may use of its disk and memory.
+/// The bookie (storage node): identity, listener, disk and memory.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Name of this node in the cluster. Metadata maps it to a number; a second process under one name is refused.
+    /// Unique name of this node in the cluster. A second process with the same name is rejected.
     #[schemars(extend("rank" = "operator"))]
     pub node_name: String,
-    /// Failure domain, such as an availability zone or a rack. Placement spreads copies over zones. Empty: none.
+    /// Availability zone or rack. Replicas are spread over zones. Empty: none.
     #[schemars(extend("rank" = "operator"))]
     pub zone: String,
-    /// Address of the internal port: gateways send entries here. Port 0 takes a free one.
+    /// Listen address for gateways and other bookies (TCP). Port 0 selects a free port.
     #[schemars(extend("rank" = "operator"))]
     pub listen: String,
-    /// Address under which other nodes reach `listen`. Empty: the address bound.
+    /// Address that other nodes connect to. Empty: the listen address.
     #[schemars(extend("rank" = "operator"))]
     pub advertised: String,
-    /// Directory of the journal. It belongs to one bookie of one cluster: a cookie in it says which.
+    /// Directory of the journal. Its `cookie` file binds it to one bookie of one cluster.
     #[schemars(extend("rank" = "operator"))]
     pub data_dir: PathBuf,
-    /// Register the data directory as a fresh instance although the cluster knows another one under this name.
-    /// What the old instance held is given up and repaired from other copies. For a replaced disk; off by default
-    /// because a directory that was mounted wrongly looks just the same.
+    /// Register an empty data directory under a name that the cluster already knows. The old disk's data is declared
+    /// lost and re-replicated. Use it once after replacing a disk; it is off by default because a failed mount looks
+    /// the same.
     #[schemars(extend("rank" = "operator"))]
     pub new_instance: bool,
-    /// How entries are written.
+    /// The journal.
     pub journal: JournalConfig,
-    /// How much of the disk may be used.
+    /// Disk usage limits.
     pub disk: DiskConfig,
-    /// How entries are read back.
+    /// Reads.
     pub read: ReadConfig,
-    /// Work in the background: freeing files, re-reading data, reporting.
+    /// Background garbage collection, repair and scrubbing.
     pub upkeep: UpkeepConfig,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct JournalConfig {
-    /// Size of one journal file. Only the file in use is scanned after a crash, so this bounds the restart; a file
-    /// is freed as a whole, so larger ones need more copying forward. 256 MiB scans in well under a second.
+    /// Size of a journal file. Only the current file is scanned after a crash; 256 MiB takes well under a second. Files
+    /// are freed whole, so larger ones cause more garbage collection copying.
     pub file_bytes: ByteCount,
-    /// Most bytes that one fsync makes durable together. Larger groups raise throughput (an fsync costs about the
-    /// same for 4 KiB and 256 KiB) and add latency only when the disk is already saturated.
+    /// Maximum bytes per group commit (fsync). Larger groups raise throughput, and add latency only when the disk is
+    /// saturated.
     pub group_bytes: ByteCount,
-    /// Entries that wait for the journal, in bytes, over all connections. When full, connections are not read, so
-    /// that TCP pushes back to the gateways. Must hold several groups, or the disk idles between them.
+    /// Maximum bytes queued for the journal. At the limit, the bookie stops reading from gateways. It must hold several
+    /// group commits.
     pub queue_bytes: ByteCount,
-    /// How far ahead of the writer a new file is filled with zeros. A write into such space needs no change of the
-    /// file system's own journal and is nearly twice as fast.
+    /// How far ahead of the writer a new file is filled with zeros. Writes to such space need no file system metadata
+    /// update, and are nearly twice as fast.
     pub prepare_bytes: ByteCount,
-    /// Bypass the page cache where the file system can (O_DIRECT): a third of the CPU and steadier latency.
+    /// Use O_DIRECT if the file system supports it. It needs a third of the CPU time and has steadier latency.
     pub direct_io: bool,
-    /// After this long without work one closing block is written, so that a restart knows the tail was durable.
+    /// Idle time after which a closing block is written, which proves after a restart that the tail was durable.
     pub idle_epilogue: Interval,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct DiskConfig {
-    /// Most bytes of journal files, 0 = as much as the disk has. A bookie that shares its disk wants a budget.
+    /// Maximum total size of the journal files. Set it if the disk is shared. 0: the whole disk.
     #[schemars(extend("rank" = "operator"))]
     pub budget: ByteCount,
-    /// Free space at which new entries are refused; segments move to other bookies. Recoveries go on down to three
-    /// quarters of it, garbage collection to half, and fences to the end, because a bookie that can't fence blocks
-    /// failover. Never less than four journal files.
+    /// Free space at which writes are rejected and segments roll over to other bookies; at least four journal files.
+    /// Recovery can use a quarter of it, garbage collection half, and fencing all, so that failover still works.
     #[schemars(extend("rank" = "operator"))]
     pub reserve: ByteCount,
 }
@@ -78,31 +77,31 @@ pub struct DiskConfig {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ReadConfig {
-    /// Reads under way at once. Each may hold `max_bytes`; more wait their turn.
+    /// Maximum concurrent reads. Each can hold `max-bytes` of memory.
     pub concurrency: u32,
-    /// Most bytes of entries in one answer, whatever was asked for (one entry is always sent).
+    /// Maximum bytes in one read response, unless a single entry is larger.
     pub max_bytes: ByteCount,
-    /// Memory for the positions of entries in closed files. Less only means that an index is read from disk again.
+    /// Memory for the indexes of closed journal files.
     pub index_cache: ByteCount,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct UpkeepConfig {
-    /// How often metadata is asked which segments may be dropped.
+    /// Interval between checks for segments that can be dropped.
     pub gc_interval: Interval,
-    /// Most bytes per second that each kind of this work moves: what garbage collection copies forward, repairs, the scrub.
-    /// More takes the disk and the processor from entries that producers wait for.
+    /// Maximum rate of each of garbage collection, repair and scrubbing, in bytes per second. Higher rates compete with
+    /// producers.
     #[schemars(extend("rank" = "operator"))]
     pub gc_bytes_per_second: ByteCount,
-    /// A full file is copied forward and freed when at most this share of its bytes is still needed, in percent.
+    /// A journal file is compacted and freed when at most this percentage of it is still live.
     pub gc_live_percent: u8,
-    /// Time in which all stored data is read once and verified, to find damage while other copies exist.
+    /// Time in which the scrub reads and verifies all stored data once.
     pub scrub_interval: Interval,
-    /// How often the durable position is reported to metadata while it moves. A disk image that was rolled back
-    /// shows itself by this number.
+    /// Interval between reports of the journal's durable position to the metadata. They reveal a disk that was rolled
+    /// back.
     pub report_interval: Interval,
-    /// How often limbo and damaged entries are looked at for repair from other bookies.
+    /// Interval between attempts to repair damaged or incomplete replicas from other bookies.
     pub repair_interval: Interval,
 }
 

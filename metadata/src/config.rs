@@ -15,41 +15,42 @@ const WATCH_ROWS: std::ops::RangeInclusive<usize> = 1_024..=1 << 20;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Name of this node, for people. Its place in the quorum hangs on the data directory, not on the name.
+    /// Name of this node. Its identity in the quorum comes from its data directory, not from the name.
     #[schemars(extend("rank" = "operator"))]
     pub node_name: String,
-    /// Address of the internal port: other voters, gateways and bookies connect here. Port 0 takes a free one.
+    /// Listen address for all other nodes (TCP). Port 0 selects a free port.
     #[schemars(extend("rank" = "operator"))]
     pub listen: String,
-    /// Address under which others reach `listen`. Empty: the address bound. It is written into the quorum's
-    /// membership, so it must stay true over restarts.
+    /// Address that other nodes connect to. It is stored in the quorum's membership, so it must be stable across
+    /// restarts. Empty: the listen address.
     #[schemars(extend("rank" = "operator"))]
     pub advertised: String,
-    /// Directory of the log and the snapshots. A node whose directory is lost is a new node.
+    /// Directory of the Raft log and snapshots. A node that loses it gets a new identity.
     #[schemars(extend("rank" = "operator"))]
     pub data_dir: PathBuf,
-    /// Ping of the leader to the others. Four of them fit into `leader-lease`, so one lost frame starts nothing.
+    /// Heartbeat interval of the leader. Four fit in the default `leader-lease`, so one lost heartbeat causes no
+    /// election.
     pub heartbeat: Interval,
-    /// Silence of the leader after which others may be elected. Longer than any usual pause of a process; most of the
-    /// time that a failover takes.
+    /// Time without a heartbeat after which a new leader can be elected. It should exceed normal process pauses, and
+    /// dominates failover time.
     pub leader_lease: Interval,
-    /// Distance between the moments at which the voters try, one after the other, to become leader. Longer than a
-    /// vote takes, so that two never split the votes for long.
+    /// Delay between the election attempts of successive voters. It should exceed the duration of an election, to avoid
+    /// split votes.
     pub election_slot: Interval,
-    /// A gateway or bookie that was not heard of for so long counts as dead. Dead processes are mostly found at
-    /// once, by their closed connection; this is for machines that vanish.
+    /// Session timeout of gateways and bookies. A crashed process is normally detected at once by its closed
+    /// connection; this timeout covers unreachable hosts.
     #[schemars(extend("rank" = "operator"))]
     pub session_ttl: Interval,
-    /// Log entries after which a snapshot is written. Bounds the restart: some 100,000 are applied per second.
+    /// Log entries between snapshots. Limits restart time: about 100,000 entries are applied per second.
     pub snapshot_entries: u64,
-    /// Log entries kept behind a snapshot, so that a node that was away shortly needs no snapshot.
+    /// Log entries kept after a snapshot, so that a node can catch up from a short outage without a snapshot.
     pub entries_kept: u64,
-    /// Rows of the newest changes that are kept in memory for gateways and bookies that fall behind, of a kilobyte or less each;
-    /// one that is further behind takes a snapshot. Fewer make a burst of changes cost snapshots, more cost memory.
+    /// Number of recent changes, of up to 1 KB each, that are kept in memory for gateways and bookies that fall behind.
+    /// A node that is further behind loads a snapshot.
     pub watch_rows: usize,
-    /// Partitions that are moved from one gateway to another at the same time when the load is levelled out.
+    /// Maximum concurrent partition moves during balancing.
     pub moves_at_once: usize,
-    /// The bucket, for a copy of the metadata from which a lost cluster is rebuilt.
+    /// Metadata backups in the bucket, for `esker recover`.
     pub objects: ObjectsConfig,
 }
 
@@ -57,20 +58,19 @@ pub struct Config {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ObjectsConfig {
-    /// The same place as the gateways' `objects.url`. Empty: no copies; a cluster that loses all its metadata nodes is
-    /// then lost with them, whatever is in the bucket.
+    /// Bucket URL; the same as `gateway.objects.url`. Empty: no backups, so the cluster cannot be restored from the
+    /// bucket.
     #[schemars(extend("rank" = "operator"))]
     pub url: String,
-    /// Time between two copies. What changes in between is found from the objects themselves, as far as it can be.
+    /// Interval between metadata backups. A restore also finds newer objects in the bucket where it can.
     #[schemars(extend("rank" = "operator"))]
     pub snapshot_interval: Interval,
-    /// A change of topics is copied after so long: several that come together make one copy.
+    /// Delay of the backup that follows a topic change, so that several changes share one backup.
     pub snapshot_settle: Interval,
-    /// Copies kept of the cluster's present life: the newer half the newest, the others up to 1, 2, 4 ... hours old, so
-    /// that a burst of changes leaves some of before it. Others are deleted after a newer one was written and read back;
-    /// those of former lives stay.
+    /// Number of backups to keep. Half are the newest ones; the others are up to 1, 2, 4 and more hours old. A backup
+    /// is deleted only after a newer one is verified. Backups from before a restore are never deleted.
     pub snapshots_kept: u32,
-    /// Requests to the store.
+    /// Requests to object storage.
     pub store: StoreConfig,
 }
 

@@ -12,26 +12,26 @@ pub struct Profile {
     /// Gateways of the cluster, separated by commas
     #[arg(long, value_delimiter = ',', required = true)]
     pub server: Vec<String>,
-    /// Internal addresses of its metadata nodes, for when no gateway answers
+    /// Internal addresses of the metadata nodes, used if no gateway responds
     #[arg(long, value_delimiter = ',')]
     #[serde(default)]
     pub metadata: Vec<String>,
-    /// Certificate of its authority. The administrator's is used if it lies beside it
+    /// CA certificate. An admin certificate in the same directory is used automatically
     #[arg(long, value_name = "FILE")]
     pub ca: PathBuf,
-    /// User to log in as
+    /// User name for SCRAM authentication
     #[arg(long, requires = "password_file")]
     pub user: Option<String>,
-    /// File that holds the user's password
+    /// File that contains the password
     #[arg(long, value_name = "FILE", requires = "user")]
     pub password_file: Option<PathBuf>,
-    /// File that holds a token of an identity provider
+    /// File that contains an OAuth access token
     #[arg(long, value_name = "FILE", conflicts_with = "user")]
     pub token_file: Option<PathBuf>,
-    /// Certificate to show, PEM
+    /// Client certificate for mutual TLS (PEM)
     #[arg(long, value_name = "FILE", requires = "key", conflicts_with_all = ["user", "token_file"])]
     pub cert: Option<PathBuf>,
-    /// Its key, PEM
+    /// Private key of --cert (PEM)
     #[arg(long, value_name = "FILE", requires = "cert")]
     pub key: Option<PathBuf>,
 }

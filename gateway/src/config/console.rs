@@ -4,18 +4,18 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Pages for people, and the same for programs. The console is a client like any other: it may do what its user may.
+/// The web console.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ConsoleConfig {
-    /// TCP address of the console, such as `127.0.0.1:8084`. Empty: this gateway has none.
+    /// Listen address of the console, such as `127.0.0.1:8084`. Empty: disabled.
     pub listen: String,
-    /// Certificate chain, PEM. Needed with `key` where `listen` is reached from other machines.
+    /// Server certificate chain (PEM). Required, with `key`, unless `listen` is a loopback address.
     pub cert: PathBuf,
-    /// Private key of the certificate, PEM.
+    /// Private key of `cert` (PEM).
     pub key: PathBuf,
-    /// Authority of the certificates by which gateways show themselves to clients (`quic.cert`), PEM. Empty: `node.tls.ca`, and
-    /// without that this gateway's own certificate.
+    /// CA certificate (PEM) with which the console verifies the gateways' `quic.cert`. Empty: `node.tls.ca`, or else
+    /// this gateway's own certificate.
     pub ca: PathBuf,
     /// The URL at which browsers reach the console through a reverse proxy, without a path: `https://esker.example.com`. Empty
     /// (default): there is no proxy.

@@ -9,46 +9,47 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct GroupsConfig {
-    /// Shortest session that a member may ask for. Shorter ones turn a pause into a rebalance.
+    /// Smallest session timeout that a member can request. Short timeouts turn pauses into rebalances.
     pub session_timeout_min: Interval,
-    /// Longest session that a member may ask for: so long the partitions of a dead member may stay unread.
+    /// Largest session timeout that a member can request. A failed member's partitions can stay unassigned for this
+    /// long.
     pub session_timeout_max: Interval,
-    /// How long an empty group waits for more members before its first generation, so that a fleet that starts together
-    /// rebalances once.
+    /// How long an empty group waits for more members before its first rebalance (Kafka's
+    /// `group.initial.rebalance.delay.ms`).
     pub initial_rebalance_delay: Interval,
-    /// Members of one group. Each costs a few hundred bytes, and every rebalance takes time with their number.
+    /// Maximum number of members per group (Kafka's `group.max.size`). Rebalances take longer in larger groups.
     pub members_max: u32,
-    /// Bytes of subscription that one member may send; ordinary ones have a few hundred.
+    /// Maximum size of one member's subscription. A typical one has a few hundred bytes.
     pub member_bytes_max: ByteCount,
-    /// Encoded size of one group without its offsets. It must fit one record batch of the internal topic.
+    /// Maximum encoded size of a group, without its offsets. It must fit in one record batch of `__consumer_offsets`.
     pub group_bytes_max: ByteCount,
-    /// Groups of one coordinator, of which there are 50 in the cluster.
+    /// Maximum number of groups per coordinator. A cluster has 50 coordinators.
     pub groups_max: u32,
-    /// Encoded state of one coordinator. Above it new groups and offsets are refused, retriable; the rest goes on.
+    /// Maximum encoded state per coordinator. Above it, new groups and offsets get a retriable error.
     pub state_bytes_max: ByteCount,
-    /// Text kept with a committed offset (Kafka's `offset.metadata.max.bytes`).
+    /// Maximum size of a committed offset's metadata (Kafka's `offset.metadata.max.bytes`).
     pub offset_metadata_max: ByteCount,
-    /// Offsets are forgotten when their group has been empty for so long (Kafka's `offsets.retention.minutes`).
+    /// Offsets expire after their group has been empty for this long (Kafka's `offsets.retention.minutes`).
     #[schemars(extend("rank" = "operator"))]
     pub offsets_retention: Interval,
-    /// Session of members of the consumer protocol, where the broker decides.
+    /// Session timeout of the consumer protocol (Kafka's `group.consumer.session.timeout.ms`).
     pub consumer_session_timeout: Interval,
-    /// How often such members send heartbeats.
+    /// Heartbeat interval of the consumer protocol (Kafka's `group.consumer.heartbeat.interval.ms`).
     pub consumer_heartbeat_interval: Interval,
-    /// How long changes of who is a member wait for others, to go to the log together (Kafka's
-    /// `group.coordinator.append.linger.ms`): a fleet that joins costs an fsync every few milliseconds, not one for each heartbeat.
-    /// Commits of offsets never wait. 0 = off.
+    /// How long membership changes wait to be appended in one batch (Kafka's `group.coordinator.append.linger.ms`).
+    /// Offset commits never wait. 0: no batching.
     pub append_linger: Interval,
-    /// A coordinator writes its state anew when it has appended so many bytes (or twice its state): bounds what the next
-    /// owner reads.
+    /// A coordinator writes a snapshot after appending this many bytes, or twice its state if that is more. Limits the
+    /// load time after a failover.
     pub snapshot_bytes: ByteCount,
-    /// How often committed offsets that have changed are copied to the bucket. Should all storage nodes be lost, groups go on from
-    /// there and read again what they had read since. 0 = never.
+    /// Interval between backups of committed offsets to the bucket. After a restore, groups resume from the last
+    /// backup. 0: no backups.
     pub copy_interval: Interval,
-    /// Requests that wait for coordinators, all together. When reached, connections that send more are not read.
+    /// Maximum bytes of requests queued for all coordinators. At the limit, the gateway stops reading from connections
+    /// that send more.
     pub queue_bytes: ByteCount,
-    /// How far groups may be behind before that is the condition `group-late`: `{ billing = "5m", "*" = "1h" }`, where `*` stands for
-    /// all others and `0s` for no limit. Give all gateways the same.
+    /// Lag at which a group raises the condition `group-late`, for example `{ billing = "5m", "*" = "1h" }`. `*`
+    /// matches all other groups, and `0s` means no limit. Set the same value on all gateways.
     pub lag_max: BTreeMap<String, Interval>,
 }
 

@@ -13,25 +13,26 @@ use crate::config::principals::Names;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ListenerConfig {
-    /// TCP address. Port 0 takes a free one.
+    /// Listen address (TCP). Port 0 selects a free port.
     pub listen: String,
-    /// `host:port` under which clients reach it. Whoever comes in here is told these addresses of all gateways. Empty: the address
-    /// bound.
+    /// `host:port` that is advertised to the clients of this listener. Empty: the listen address.
     pub advertised: String,
-    /// Certificate chain, PEM. With it and `key` there is TLS only; without both nothing is encrypted.
+    /// Server certificate chain (PEM). With it and `key`, the listener accepts only TLS. Without them it is plaintext.
     pub cert: PathBuf,
-    /// Private key of the certificate, PEM.
+    /// Private key of `cert` (PEM).
     pub key: PathBuf,
-    /// Authorities, PEM. Set: every client must show a certificate of one of them.
+    /// CA certificates (PEM) for mutual TLS. If set, every client must present a certificate from one of them.
     pub client_ca: PathBuf,
-    /// How a certificate's subject becomes a user's name, as Kafka's `ssl.principal.mapping.rules`: the first of the rules
-    /// `RULE:pattern/replacement/`, with `L` or `U` behind it, that fits; `DEFAULT` takes the subject as it is.
+    /// Rules that map a certificate's subject to a user name (Kafka's `ssl.principal.mapping.rules`). The first
+    /// matching `RULE:pattern/replacement/[L|U]` applies; `DEFAULT` keeps the subject.
     pub principal: Vec<String>,
-    /// How clients log in: `scram-sha-256`, `scram-sha-512`, and with TLS `plain` and `oauthbearer`. Empty: nobody does.
+    /// SASL mechanisms that this listener accepts: `scram-sha-256`, `scram-sha-512`, and with TLS also `plain` and
+    /// `oauthbearer`. Empty: SASL is off.
     pub login: Vec<Mechanism>,
-    /// A client must log in again within this time, on the same connection. 0: never.
+    /// Clients must reauthenticate within this time (Kafka's `connections.max.reauth.ms`). 0: never.
     pub login_lifetime: Interval,
-    /// Who may do what: `rules`, `observe` or `all`. `auto` is `rules` with a login or `client-ca`, else `all`.
+    /// Authorization mode. `rules` enforces ACLs, `observe` only counts denials, and `all` allows everything. `auto` is
+    /// `rules` if `login` or `client-ca` is set, and otherwise `all`.
     pub rights: Rights,
 }
 

@@ -2,21 +2,21 @@ use esker_wire::native::Prices;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What the cloud charges, for `esker cluster bill`. Give all gateways the same. While all are 0 a bill has amounts and no money.
+/// Prices for `esker cluster bill`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct PricesConfig {
-    /// Shown beside sums, such as `USD`.
+    /// Currency label, such as `USD`.
     pub currency: String,
-    /// A GiB on a bookie's disk for a month.
+    /// Price of 1 GiB of bookie disk for a month.
     pub disk_gib_month: f64,
-    /// A GiB in the bucket for a month.
+    /// Price of 1 GiB in the bucket for a month.
     pub bucket_gib_month: f64,
-    /// 1,000 requests that write to the bucket or list it.
+    /// Price of 1,000 write or list requests to the bucket.
     pub thousand_writes: f64,
-    /// 1,000 requests that read from it.
+    /// Price of 1,000 read requests to the bucket.
     pub thousand_reads: f64,
-    /// A GiB from one zone to another, what both ends pay together.
+    /// Price of 1 GiB of traffic between zones, both directions' charges together.
     pub cross_zone_gib: f64,
 }
 

@@ -5,15 +5,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct TokensConfig {
-    /// The provider's public keys (JWKS): a file, or an address with `https://`. Empty: no tokens are taken.
+    /// The identity provider's public keys (JWKS): a file or an `https://` URL. Empty: OAuth is off.
     pub keys: String,
-    /// The `iss` that tokens must have.
+    /// The value that a token's `iss` claim must have.
     pub issuer: String,
     /// The value that a token's audience claim must be or contain.
     pub audience: String,
     /// The claim that holds the audience. Default: `aud`. Use `client_id` for Amazon Cognito's access tokens.
     pub audience_claim: String,
-    /// The claim that is the user's name.
+    /// The claim that holds the user name.
     pub name_claim: String,
 }
 

@@ -5,38 +5,39 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Settings of the process, whatever role it has.
+/// Settings of the process, for all roles.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct NodeConfig {
-    /// Internal addresses of the metadata nodes. One that answers is enough; more keep start-up independent of any one.
+    /// Internal addresses of the metadata nodes. One reachable node is enough; list all so that startup does not depend
+    /// on a single one.
     #[schemars(extend("rank" = "operator"))]
     pub metadata: Vec<String>,
-    /// Address for `/healthz`, `/readyz` and `/metrics`. Plain HTTP: keep it inside.
+    /// Listen address for `/healthz`, `/readyz` and `/metrics`. It has no TLS or authentication: keep it internal.
     #[schemars(extend("rank" = "operator"))]
     pub http: String,
-    /// Certificates for the ports between nodes. Without them those ports bind loopback only.
+    /// Mutual TLS between nodes. Without it, internal ports bind only to loopback.
     pub tls: Option<TlsPaths>,
-    /// Encrypt what nodes on one machine say to each other too. Off: their certificates are checked, and the rest goes in the open, at a
-    /// third less work.
+    /// Also encrypt links between nodes on the same host. If off, these links are authenticated but not encrypted,
+    /// which saves a third of their CPU time.
     pub encrypt_all: bool,
-    /// Let internal ports without certificates listen beyond loopback. Whoever reaches them can change everything.
+    /// Allow internal ports without TLS on addresses other than loopback. Any client that can connect to them has full
+    /// control of the cluster.
     pub insecure_internal: bool,
-    /// Threads that somebody waits for get a core before others, and sooner. Off: the system treats all threads alike, so that
-    /// one can see what this is worth on a machine. Whether replays have threads of their own is `gateway.read.replays-yield`.
+    /// Give latency-sensitive threads a higher scheduling priority. See also `gateway.read.replays-yield`.
     pub thread_priorities: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct TlsPaths {
-    /// Certificate of the cluster's authority, PEM.
+    /// The cluster's CA certificate (PEM).
     #[schemars(extend("rank" = "operator"))]
     pub ca: PathBuf,
-    /// This node's certificate, PEM: `esker tls issue` makes one with role and name in it.
+    /// This node's certificate (PEM), from `esker tls issue`. It contains the node's role and name.
     #[schemars(extend("rank" = "operator"))]
     pub cert: PathBuf,
-    /// Its private key, PEM.
+    /// Private key of `cert` (PEM).
     #[schemars(extend("rank" = "operator"))]
     pub key: PathBuf,
 }

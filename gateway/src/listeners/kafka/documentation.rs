@@ -15,34 +15,33 @@ pub enum Type {
 }
 
 const SEGMENTS: &str =
-    "A segment is closed at this size. Unset: after some seconds of traffic, between 256 MiB and 1 GiB.";
-const ROLL: &str = "A segment is closed after this time. Unset: after ten minutes, a small one after an hour.";
-const RETENTION: &str = "Records are deleted after this time. -1: never.";
-const LOCAL: &str = "Bookies keep a segment for so long after it is safe in the bucket. -1: for ever; -2: as long as the topic keeps it.";
-const LARGEST: &str = "The largest record batch, compressed as it comes; 50 MiB at most.";
-const CODEC: &str = "How records are stored: in the producer's codec, or compressed anew in this one.";
-const DATED: &str = "Whether records carry the time of their producer or that of the gateway.";
-const SIZE: &str = "The oldest segments of a partition are deleted above this size. -1: never.";
-const LEVEL: &str = "Kept for tools. Gateways compress at levels of their own.";
+    "A segment is closed at this size, in bytes. If unset: 512 MiB, or less for a small retention.bytes.";
+const ROLL: &str = "A segment is closed at this age. If unset: 10 minutes, or 1 hour for a small segment.";
+const RETENTION: &str = "Records are deleted at this age. -1: never.";
+const LOCAL: &str =
+    "How long a segment stays on bookies after its offload to the bucket. -1: forever; -2: the same as retention.ms.";
+const LARGEST: &str = "Maximum size of a record batch after compression, in bytes; at most 50 MiB.";
+const CODEC: &str = "Codec of stored batches. producer keeps the producer's codec; any other value recompresses.";
+const DATED: &str = "CreateTime keeps the producer's timestamps. LogAppendTime uses the gateway's clock.";
+const SIZE: &str = "A partition's oldest segments are deleted above this size, in bytes. -1: unlimited.";
+const LEVEL: &str = "Ignored. Gateways use fixed compression levels.";
 const DIRTY: &str =
-    "Of a compacted topic: it is compacted when more than this part of it was written since the last time.";
-const YOUNG: &str = "Of a compacted topic: younger records are left alone.";
-const LATE: &str =
-    "Of a compacted topic: the age at which a record is compacted at the latest. Also rolls the segment.";
+    "A partition is compacted when more than this fraction of it was written since the last compaction.";
+const YOUNG: &str = "Minimum age of a record before it can be compacted.";
+const LATE: &str = "Maximum age of a record before it is compacted. Also limits the age of the open segment.";
 const TOMBSTONES: &str =
-    "Of a compacted topic: how long a tombstone stays after the records that it replaced are gone.";
-const CLEANED: &str =
-    "delete: old segments are deleted. compact: records need keys, and the newest of each key is kept.";
-const DURABLE: &str = "Kept for tools. Every record is on disks before it is acknowledged.";
-const NO_FILES: &str = "Kept for tools. Bookies lay out their files by themselves.";
-const NO_COPYING: &str = "Kept for tools. Moving a partition copies no data.";
-const NO_LOSS: &str = "Kept for tools. A new owner never gives up what was acknowledged, whatever this allows.";
-const ANY_AGE: &str = "Kept for tools. Records of any age are taken.";
-const ONE_FORMAT: &str = "Kept for tools. There is one format of records.";
-const BUCKET: &str = "Kept for tools. Closed segments go to the cluster's bucket unless esker.offload is false.";
-const THREADS: &str = "Kept for tools. Threads are shared by all work, as many as there are cores.";
-const FILE: &str = "Stands in the gateway's configuration file.";
-const BIRTH: &str = "Was chosen when the cluster was made.";
+    "How long compaction keeps a tombstone after it has removed the records that the tombstone replaced.";
+const CLEANED: &str = "delete removes old segments. compact keeps the newest record of each key. Both can be combined.";
+const DURABLE: &str = "Ignored. Every record is fsynced before it is acknowledged.";
+const NO_FILES: &str = "Ignored. Bookies store all partitions in one journal.";
+const NO_COPYING: &str = "Ignored. Moving a partition copies no data.";
+const NO_LOSS: &str = "Ignored. A new leader never discards acknowledged records.";
+const ANY_AGE: &str = "Ignored. Records of any age are accepted.";
+const ONE_FORMAT: &str = "Ignored. Only record format 2 is supported.";
+const BUCKET: &str = "Ignored. Closed segments are offloaded unless esker.offload is false.";
+const THREADS: &str = "Ignored. All work shares one thread per core.";
+const FILE: &str = "Set in the gateway's configuration file.";
+const BIRTH: &str = "Set when the cluster was bootstrapped.";
 
 /// In the order of names.
 const ALL: [(&str, Type, &str); 71] = [
@@ -54,19 +53,19 @@ const ALL: [(&str, Type, &str); 71] = [
     ("compression.type", Text, CODEC),
     ("compression.zstd.level", Int, LEVEL),
     ("connections.max.idle.ms", Long, FILE),
-    ("consumer.heartbeat.interval.ms", Int, "How often members of the group report."),
-    ("consumer.session.timeout.ms", Int, "A member that was silent for so long is removed from the group."),
+    ("consumer.heartbeat.interval.ms", Int, "Heartbeat interval of the group's members."),
+    ("consumer.session.timeout.ms", Int, "A member that sends no heartbeat for this long is removed from the group."),
     ("default.replication.factor", Int, BIRTH),
     ("delete.retention.ms", Long, TOMBSTONES),
-    ("esker.ack.quorum", Int, "Bookies on whose disks a record must be before it is acknowledged."),
+    ("esker.ack.quorum", Int, "Number of bookies that must fsync a record before it is acknowledged."),
     ("esker.deletion.protection", Boolean, "If true, requests to delete the topic are rejected."),
-    ("esker.offload", Boolean, "Whether closed segments go to the cluster's bucket, if it has one."),
+    ("esker.offload", Boolean, "Whether closed segments are offloaded to the bucket, if the cluster has one."),
     (
         "esker.topic.undelete.ms",
         Long,
         "How long a deleted topic can be undeleted, in milliseconds. 0 purges it at once.",
     ),
-    ("esker.write.quorum", Int, "Copies of each record."),
+    ("esker.write.quorum", Int, "The replication factor: the number of bookies that store each record."),
     ("fetch.max.bytes", Int, FILE),
     ("file.delete.delay.ms", Long, NO_FILES),
     ("flush.messages", Long, DURABLE),
@@ -77,11 +76,7 @@ const ALL: [(&str, Type, &str); 71] = [
     ("inter.broker.protocol.version", Text, "The Kafka release that management tools should assume."),
     ("leader.replication.throttled.rate", Long, NO_COPYING),
     ("leader.replication.throttled.replicas", List, NO_COPYING),
-    (
-        "local.retention.bytes",
-        Long,
-        "Kept for tools. How long bookies keep what is in the bucket is local.retention.ms.",
-    ),
+    ("local.retention.bytes", Long, "Ignored. Use local.retention.ms."),
     ("local.retention.ms", Long, LOCAL),
     ("log.cleaner.threads", Int, THREADS),
     ("log.local.retention.ms", Long, LOCAL),
@@ -98,13 +93,17 @@ const ALL: [(&str, Type, &str); 71] = [
     ("message.downconversion.enable", Boolean, ONE_FORMAT),
     ("message.format.version", Text, ONE_FORMAT),
     ("message.max.bytes", Int, LARGEST),
-    ("message.timestamp.after.max.ms", Long, "Records dated further ahead of the gateway's clock are refused."),
+    (
+        "message.timestamp.after.max.ms",
+        Long,
+        "A record whose timestamp is further ahead of the gateway's clock is rejected.",
+    ),
     ("message.timestamp.before.max.ms", Long, ANY_AGE),
     ("message.timestamp.difference.max.ms", Long, ANY_AGE),
     ("message.timestamp.type", Text, DATED),
     ("min.cleanable.dirty.ratio", Double, DIRTY),
     ("min.compaction.lag.ms", Long, YOUNG),
-    ("min.insync.replicas", Int, "Never above esker.ack.quorum, which is what holds."),
+    ("min.insync.replicas", Int, "Cannot exceed esker.ack.quorum, which determines when a record is acknowledged."),
     ("num.io.threads", Int, THREADS),
     ("num.network.threads", Int, THREADS),
     ("num.partitions", Int, BIRTH),
@@ -117,10 +116,10 @@ const ALL: [(&str, Type, &str); 71] = [
     ("replica.alter.log.dirs.io.max.bytes.per.second", Long, NO_COPYING),
     ("retention.bytes", Long, SIZE),
     ("retention.ms", Long, RETENTION),
-    ("sasl.kerberos.min.time.before.relogin", Long, "Kept for tools. There is no Kerberos."),
+    ("sasl.kerberos.min.time.before.relogin", Long, "Ignored. Kerberos is not supported."),
     ("segment.bytes", Long, SEGMENTS),
     ("segment.index.bytes", Int, NO_FILES),
-    ("segment.jitter.ms", Long, "Kept for tools. Segments of different partitions end at different times anyway."),
+    ("segment.jitter.ms", Long, "Ignored. Segment ages are already randomized by up to 10%."),
     ("segment.ms", Long, ROLL),
     ("socket.request.max.bytes", Int, FILE),
     ("transaction.max.timeout.ms", Int, FILE),
