@@ -176,6 +176,7 @@ impl Cluster {
 
     fn learn(&self, answer: &Metadata) {
         self.seen(answer.revision);
+        answer.gateways.iter().for_each(|gateway| self.pool.learn_addresses(&gateway.addresses));
         let mut map = self.map.lock();
         map.gateways = answer.gateways.iter().map(|g| (g.id, g.clone())).collect();
         for topic in &answer.topics {
@@ -190,6 +191,7 @@ impl Cluster {
     /// What a gateway said about the owner while refusing. False: nothing new.
     pub(crate) fn learn_hint(&self, topic: &str, partition: u32, hint: Option<&OwnerHint>) -> bool {
         let Some(hint) = hint.filter(|hint| hint.gateway != 0 && !hint.addresses.is_empty()) else { return false };
+        self.pool.learn_addresses(&hint.addresses);
         let owner = Owner { epoch: hint.epoch, addresses: hint.addresses.clone() };
         self.map.lock().learn_owner(topic, partition, owner)
     }

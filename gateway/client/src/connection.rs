@@ -7,6 +7,8 @@ use std::time::Duration;
 use esker_types::hello::Hello;
 use esker_types::{Frame, Role, opcode};
 use esker_wire::native::{ACK_DELAY, PACKETS_PER_ACK};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{
     AckFrequencyConfig, Endpoint, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, SendStream, TransportConfig, VarInt,
@@ -23,6 +25,8 @@ use crate::tls;
 const CONNECTION_WINDOW: u32 = 64 << 20;
 /// Sent and not acknowledged by the peer's QUIC stack.
 const SEND_WINDOW: u64 = 16 << 20;
+/// Until the next address of a gateway is tried as well.
+const STAGGER: Duration = Duration::from_millis(250);
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// Two keep-alives may be lost. A gateway that is gone is noticed earlier: by stalled requests, see `cluster`.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(12);
@@ -41,43 +45,26 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
+    /// `server` names the gateway. The connection goes to the first of it and its `alternatives` that completes a handshake.
     pub(crate) async fn open(
-        server: &str,
+        (server, alternatives): (&str, &[String]),
         (config, identity): (&ClientConfig, Option<&Identity>),
         tls: Arc<QuicClientConfig>,
         hello: &Hello,
     ) -> Result<Self, Error> {
+        let names = std::iter::once(server).chain(alternatives.iter().map(String::as_str));
+        let dials: Vec<_> = names.map(|name| dial(name, config, &tls)).collect();
+        let open = async {
+            let (quic, endpoint) = first_success(dials).await?;
+            Self::greet(server, quic, endpoint, identity, hello).await
+        };
         let limit = config.connect_timeout;
-        match tokio::time::timeout(limit, Self::open_unbounded(server, (config, identity), tls, hello)).await {
-            Ok(result) => result,
-            Err(_) => Err(Error::Unreachable(format!("{server}: no answer within {limit:?}"))),
-        }
-    }
-
-    async fn open_unbounded(
-        server: &str,
-        (config, identity): (&ClientConfig, Option<&Identity>),
-        tls: Arc<QuicClientConfig>,
-        hello: &Hello,
-    ) -> Result<Self, Error> {
-        let unreachable = |why: String| Error::Unreachable(format!("{server}: {why}"));
-        let host = host_of(server)?;
-        let addresses = tokio::net::lookup_host(server).await.map_err(|e| unreachable(e.to_string()))?;
-        let mut last = unreachable("the name has no address".to_owned());
-        for address in addresses.take(4) {
-            let endpoint = endpoint(address, config).map_err(|e| unreachable(format!("no socket: {e}")))?;
-            let mut quic_config = quinn::ClientConfig::new(tls.clone());
-            quic_config.transport_config(Arc::new(transport(config)));
-            let connecting = endpoint.connect_with(quic_config, address, host);
-            match connecting.map_err(|e| unreachable(e.to_string()))?.await {
-                Ok(quic) => return Self::greet(server, quic, endpoint, identity, hello).await,
-                Err(failure) => {
-                    last = tls::certificate_error(server, &config.trust, &failure)
-                        .unwrap_or_else(|| unreachable(failure.to_string()));
-                }
-            }
-        }
-        Err(last)
+        tokio::time::timeout(limit, open).await.unwrap_or_else(|_| {
+            let names = [&[server.to_owned()], alternatives].concat().join(", ");
+            Err(Error::Unreachable(format!(
+                "{names}: no answer within {limit:?} (the gateway is down, or a firewall or load balancer blocks UDP)"
+            )))
+        })
     }
 
     async fn greet(
@@ -148,6 +135,53 @@ impl Connection {
     /// Waits until the peer knows that the connection is closed, or does not answer.
     pub(crate) async fn closed(&self) {
         self.endpoint.wait_idle().await;
+    }
+}
+
+/// Resolves a name and makes the QUIC handshake.
+async fn dial(
+    server: &str,
+    config: &ClientConfig,
+    tls: &Arc<QuicClientConfig>,
+) -> Result<(quinn::Connection, Endpoint), Error> {
+    let unreachable = |why: String| Error::Unreachable(format!("{server}: {why}"));
+    let host = host_of(server)?;
+    let addresses = tokio::net::lookup_host(server).await.map_err(|e| unreachable(e.to_string()))?;
+    let mut handshakes = Vec::new();
+    for address in addresses.take(4) {
+        handshakes.push(async move {
+            let endpoint = endpoint(address, config).map_err(|e| unreachable(format!("no socket: {e}")))?;
+            let mut quic_config = quinn::ClientConfig::new(tls.clone());
+            quic_config.transport_config(Arc::new(transport(config)));
+            let connecting = endpoint.connect_with(quic_config, address, host);
+            match connecting.map_err(|e| unreachable(e.to_string()))?.await {
+                Ok(quic) => Ok((quic, endpoint)),
+                Err(failure) => Err(tls::certificate_error(server, &config.trust, &failure)
+                    .unwrap_or_else(|| unreachable(failure.to_string()))),
+            }
+        });
+    }
+    first_success(handshakes).await
+}
+
+/// Starts the attempts in order, each when the one before has failed or [`STAGGER`] has passed. UDP to a dead address fails only by
+/// timing out, so the attempts overlap. A certificate error is final: the address is reachable, and the setup is wrong.
+async fn first_success<T>(attempts: Vec<impl Future<Output = Result<T, Error>>>) -> Result<T, Error> {
+    let (mut waiting, mut running) = (attempts.into_iter(), FuturesUnordered::new());
+    let mut last = Error::Unreachable("the name has no address".to_owned());
+    loop {
+        running.extend(waiting.next());
+        let outcome = tokio::select! {
+            biased;
+            outcome = running.next() => outcome,
+            () = tokio::time::sleep(STAGGER), if waiting.len() > 0 => continue,
+        };
+        match outcome {
+            Some(Ok(done)) => return Ok(done),
+            Some(Err(error @ Error::Certificate(_))) => return Err(error),
+            Some(Err(error)) => last = error,
+            None => return Err(last),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 use esker_types::{ErrorCode, opcode::client as op};
 use esker_wire::native::{
-    CommittedOffset, DeleteGroup, DescribeGroup, DescribedGroup, Done, GROUP_TOPIC, GroupInfo, GroupPartition,
+    CommittedOffset, DeleteGroup, DescribeGroupRequest, DescribedGroup, Done, GROUP_TOPIC, GroupInfo, GroupPartition,
     ListGroups, ListedGroups, ResetOffsets, coordinating_partition,
 };
 
@@ -33,7 +33,17 @@ impl Admin {
 
     /// A group with all its members and offsets.
     pub async fn describe_group(&self, group: &str) -> Result<DescribedGroup, Error> {
-        let mut request = DescribeGroup { group: group.to_owned(), ..DescribeGroup::default() };
+        self.describe_stable(group, Vec::new()).await
+    }
+
+    /// Waits until no open transaction holds an offset of the `stable` partitions.
+    pub(crate) async fn describe_stable(
+        &self,
+        group: &str,
+        stable: Vec<GroupPartition>,
+    ) -> Result<DescribedGroup, Error> {
+        let mut request = DescribeGroupRequest::default();
+        (request.group, request.stable) = (group.to_owned(), stable);
         let mut whole: Option<DescribedGroup> = None;
         loop {
             let call = Call::new("describe group", op::CALL_DESCRIBE_GROUP, &request);

@@ -102,8 +102,13 @@ impl Member {
     }
 
     /// Lets others have what it held at once.
-    pub async fn leave(self) -> Result<(), Error> {
-        match self.epoch {
+    pub async fn leave(mut self) -> Result<(), Error> {
+        self.leave_in_place().await
+    }
+
+    /// The next heartbeat joins again.
+    pub(crate) async fn leave_in_place(&mut self) -> Result<(), Error> {
+        match std::mem::replace(&mut self.epoch, JOIN) {
             JOIN => Ok(()),
             _ => self.tell(LEAVE, &Held::new()).await.map(drop),
         }

@@ -25,6 +25,8 @@ pub(crate) struct Pool {
     tls: Arc<QuicClientConfig>,
     hello: Hello,
     servers: Mutex<HashMap<String, Arc<[Slot]>>>,
+    /// The other advertised addresses of gateways, by their first one.
+    alternatives: Mutex<HashMap<String, Vec<String>>>,
 }
 
 /// Room for one connection. The lock is held while connecting, so that waiting callers share the result.
@@ -51,7 +53,20 @@ impl Pool {
         tls: Arc<QuicClientConfig>,
         hello: Hello,
     ) -> Self {
-        Self { config, identity, tls, hello, servers: Mutex::new(HashMap::new()) }
+        Self { config, identity, tls, hello, servers: Mutex::default(), alternatives: Mutex::default() }
+    }
+
+    /// Notes the advertised addresses of a gateway. Callers name it by the first.
+    pub(crate) fn learn_addresses(&self, addresses: &[String]) {
+        let [first, others @ ..] = addresses else { return };
+        let mut known = self.alternatives.lock();
+        if known.len() >= SERVERS_MAX {
+            known.clear();
+        }
+        match others {
+            [] => known.remove(first),
+            _ => known.insert(first.clone(), others.to_vec()),
+        };
     }
 
     /// A live connection to `server`. Equal `lane`s share one, different lanes are spread over several.
@@ -66,7 +81,15 @@ impl Pool {
         if let Some((_, error)) = current.failed.as_ref().filter(|(at, _)| at.elapsed() < FAILURE_REMEMBERED) {
             return Err(error.clone());
         }
-        match Connection::open(server, (&self.config, self.identity.as_ref()), self.tls.clone(), &self.hello).await {
+        let alternatives = self.alternatives.lock().get(server).cloned().unwrap_or_default();
+        match Connection::open(
+            (server, &alternatives),
+            (&self.config, self.identity.as_ref()),
+            self.tls.clone(),
+            &self.hello,
+        )
+        .await
+        {
             Ok(connection) => {
                 let connection = Arc::new(connection);
                 *current = Current { connection: Some(connection.clone()), failed: None };

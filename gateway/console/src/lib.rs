@@ -14,7 +14,6 @@ mod draw;
 pub mod events;
 mod form;
 mod fresh;
-pub mod groups;
 mod growth;
 mod guard;
 mod keys;

@@ -2,9 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use esker_client::{Error, ErrorCode, ReadError};
-
-use crate::groups::ResetError;
+use esker_client::{Error, ErrorCode, ReadError, ResetError};
 
 pub const ENDED: &str = "Your login has ended. Log in again.";
 

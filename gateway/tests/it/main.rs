@@ -8,6 +8,7 @@ mod compaction;
 mod compaction_deadline;
 mod consumers;
 mod force_close;
+mod group_consumer;
 mod groups;
 mod hostile;
 mod index;

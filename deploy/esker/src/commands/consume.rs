@@ -47,7 +47,7 @@ pub async fn run(args: Consume) -> Result<()> {
         if let (true, Some(next)) = (args.to_end, reader.next_offset()) {
             bar.inc_length((reader.high_watermark() - next).max(0).cast_unsigned());
         }
-        readers.spawn(pump(reader, partition, 0, to.clone()));
+        readers.spawn(pump(reader, partition, to.clone()));
     }
     drop(to);
     let written = write_all(&args, from, &bar).await;
@@ -73,13 +73,11 @@ async fn open(client: &Client, args: &Consume, partition: u32, config: ReaderCon
 /// What a reader has to say.
 struct Item {
     partition: u32,
-    /// Of several readers of one partition, one after the other, which it is.
-    life: u64,
     /// None: it is at its end.
     fetched: Option<Result<Fetched, ReadError>>,
 }
 
-async fn pump(mut reader: Reader, partition: u32, life: u64, to: mpsc::Sender<Item>) {
+async fn pump(mut reader: Reader, partition: u32, to: mpsc::Sender<Item>) {
     loop {
         let fetched = reader.next().await;
         for range in reader.take_lost() {
@@ -93,11 +91,11 @@ async fn pump(mut reader: Reader, partition: u32, life: u64, to: mpsc::Sender<It
             eprintln!("partition {partition}: {error}; trying again");
             continue;
         }
-        if to.send(Item { partition, life, fetched: Some(fetched) }).await.is_err() || failed {
+        if to.send(Item { partition, fetched: Some(fetched) }).await.is_err() || failed {
             return;
         }
     }
-    let _ = to.send(Item { partition, life, fetched: None }).await;
+    let _ = to.send(Item { partition, fetched: None }).await;
 }
 
 async fn write_all(args: &Consume, mut from: mpsc::Receiver<Item>, bar: &ProgressBar) -> Result<()> {
@@ -105,7 +103,7 @@ async fn write_all(args: &Consume, mut from: mpsc::Receiver<Item>, bar: &Progres
     let mut left = args.max.unwrap_or(u64::MAX);
     'reading: while left > 0 {
         // A live tail must not sit in our buffer while nothing comes.
-        let Item { partition, fetched, .. } = match from.try_recv() {
+        let Item { partition, fetched } = match from.try_recv() {
             Ok(item) => item,
             Err(_) => {
                 if !flush(&mut out)? {

@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use anyhow::Result;
-use esker_client::Start;
-use esker_console::groups::{self, Move, Place, Plan};
+use esker_client::{OffsetChange, PartitionLag, ResetPlan, Start};
 use esker_console::text;
 use esker_types::condition::Spoken;
 use esker_wire::native::{DescribedGroup, GroupInfo, GroupMember};
@@ -26,7 +25,7 @@ pub async fn run(command: Group) -> Result<()> {
         Group::Describe { group, connect, output } => {
             let admin = connect::connect(&connect).await?.admin();
             let described = admin.describe_group(&group).await?;
-            let places = groups::places(&admin, &described).await?;
+            let places = admin.group_lag(&described).await?;
             describe(&described, &places, output.json);
             Ok(())
         }
@@ -37,7 +36,7 @@ pub async fn run(command: Group) -> Result<()> {
         }
         Group::ResetOffsets { group, to, topics, dry_run, connect, output } => {
             let admin = connect::connect(&connect).await?.admin();
-            let Plan { moves, gone } = groups::plan(&admin, &group, to, &topics).await?;
+            let ResetPlan { moves, gone, .. } = admin.plan_offset_reset(&group, to, &topics).await?;
             for (topic, partition) in gone {
                 eprintln!("{topic}/{partition} is no more: left out");
             }
@@ -50,7 +49,7 @@ pub async fn run(command: Group) -> Result<()> {
                 }
             }
             if !dry_run {
-                groups::reset(&admin, &group, &moves).await?;
+                admin.apply_offset_reset(&group, &moves).await?;
             }
             show_moves(&moves, output.json);
             let done = if dry_run { "would be set" } else { "set" };
@@ -95,15 +94,15 @@ fn head(group: &GroupInfo) -> Value {
     json!({ "group": group.name, "state": group.state, "protocol": group.kind, "type": group.protocol_type })
 }
 
-fn describe(described: &DescribedGroup, places: &[Place], json: bool) {
+fn describe(described: &DescribedGroup, places: &[PartitionLag], json: bool) {
     let group = described.group.clone().unwrap_or_default();
-    let reader = |p: &Place| p.member.and_then(|number| described.members.get(number));
+    let reader = |p: &PartitionLag| p.member.and_then(|number| described.members.get(number));
     if json {
         let member = |m: &GroupMember| {
             json!({ "member": m.id, "instance": m.instance, "client": m.client_id, "host": m.host,
                 "partitions": m.assigned_count })
         };
-        let place = |p: &Place| {
+        let place = |p: &PartitionLag| {
             json!({ "topic": p.topic, "partition": p.partition, "offset": p.committed.as_ref().map(|at| at.offset),
                 "log_start": p.log.as_ref().map(|log| log.log_start),
                 "high_watermark": p.log.as_ref().map(|log| log.high_watermark), "lag": p.lag(),
@@ -111,7 +110,7 @@ fn describe(described: &DescribedGroup, places: &[Place], json: bool) {
         };
         let mut document = head(&group);
         document["assignor"] = described.assignor.as_str().into();
-        document["lag"] = places.iter().filter_map(Place::lag).sum::<i64>().into();
+        document["lag"] = places.iter().filter_map(PartitionLag::lag).sum::<i64>().into();
         document["members"] = described.members.iter().map(member).collect();
         document["partitions"] = places.iter().map(place).collect();
         println!("{document}");
@@ -121,7 +120,7 @@ fn describe(described: &DescribedGroup, places: &[Place], json: bool) {
     let members = described.members.len();
     println!("{}: {}, {} protocol, assignor {assignor}, {members} members", group.name, group.state, group.kind);
     let text = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |n| n.to_string());
-    let row = |p: &Place| {
+    let row = |p: &PartitionLag| {
         vec![
             p.topic.to_owned(),
             p.partition.to_string(),
@@ -136,14 +135,14 @@ fn describe(described: &DescribedGroup, places: &[Place], json: bool) {
     table::print(&["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "MEMBER", "HOST"], &rows);
 }
 
-fn show_moves(moves: &[Move], json: bool) {
+fn show_moves(moves: &[OffsetChange], json: bool) {
     if json {
         for m in moves {
             println!("{}", json!({ "topic": m.topic, "partition": m.partition, "from": m.from, "to": m.to }));
         }
         return;
     }
-    let row = |m: &Move| {
+    let row = |m: &OffsetChange| {
         let from = m.from.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
         vec![m.topic.clone(), m.partition.to_string(), from, m.to.to_string()]
     };

@@ -2,6 +2,7 @@ use std::time::SystemTime;
 
 use axum::extract::Path;
 use axum::response::Response;
+use esker_client::PartitionLag;
 use esker_client::native::{ClusterStatus, SegmentInfo};
 use esker_types::{ClusterId, ConditionInfo};
 use serde::Deserialize;
@@ -12,7 +13,6 @@ use crate::caller::Caller;
 use crate::draw::segments::state;
 use crate::events::now_ms;
 use crate::form::Params;
-use crate::groups::{Place, places};
 use crate::pages::{Pager, TOPICS_MAX, find_topics, list_groups};
 use crate::record;
 use crate::records::{At, RECORDS_MAX, read, whole};
@@ -145,7 +145,7 @@ pub async fn groups(caller: Caller, Params(asked): Params<Listed>) -> Result<Res
 async fn group(caller: &Caller, name: &str) -> Result<Response, Trouble> {
     let admin = caller.link.client.admin();
     let described = admin.describe_group(name).await?;
-    let places = places(&admin, &described).await?;
+    let places = admin.group_lag(&described).await?;
     let info = described.group.unwrap_or_default();
     let members = described.members.iter().map(|m| {
         json!({ "member": m.id, "instance": m.instance, "client": m.client_id, "host": m.host, "partitions": m.assigned_count })
@@ -157,6 +157,6 @@ async fn group(caller: &Caller, name: &str) -> Result<Response, Trouble> {
             "member": p.member.and_then(|number| described.members.get(number)).map(|m| &m.id) })
     });
     Ok(answer(&json!({ "group": info.name, "state": info.state, "protocol": info.kind,
-        "lag": places.iter().filter_map(Place::lag).sum::<i64>(), "members": members.collect::<Vec<_>>(),
+        "lag": places.iter().filter_map(PartitionLag::lag).sum::<i64>(), "members": members.collect::<Vec<_>>(),
         "partitions": partitions.collect::<Vec<_>>() })))
 }

@@ -10,7 +10,6 @@ use serde_json::json;
 
 use super::answer;
 use crate::caller::Caller;
-use crate::groups;
 use crate::start::typed;
 use crate::trouble::Trouble;
 
@@ -51,9 +50,9 @@ pub async fn reset(caller: Caller, body: Bytes) -> Result<Response, Trouble> {
     let Reset { group, to, topics, dry_run } = parse(&body)?;
     let start = typed(&to, SystemTime::now()).map_err(Trouble::bad)?.unwrap_or(Start::Latest);
     let admin = caller.link.client.admin();
-    let moves = groups::plan(&admin, &group, start, &topics).await?.moves;
+    let moves = admin.plan_offset_reset(&group, start, &topics).await?.moves;
     if !dry_run {
-        groups::reset(&admin, &group, &moves).await?;
+        admin.apply_offset_reset(&group, &moves).await?;
     }
     let offsets =
         moves.iter().map(|m| json!({ "topic": m.topic, "partition": m.partition, "from": m.from, "to": m.to }));

@@ -3,15 +3,14 @@ use std::time::SystemTime;
 use askama::Template;
 use axum::Extension;
 use axum::response::Response;
-use esker_client::Start;
 use esker_client::native::{GroupInfo, GroupMember};
+use esker_client::{OffsetChange, PartitionLag, Start};
 use serde::Deserialize;
 
 use super::render;
 use super::top::Top;
 use crate::caller::Caller;
 use crate::form::{Form, Params};
-use crate::groups::{self, Move, Place};
 use crate::start::typed;
 use crate::text::{link, number};
 use crate::trouble::Trouble;
@@ -31,7 +30,7 @@ struct Group {
     name: String,
     info: GroupInfo,
     members: Vec<GroupMember>,
-    places: Vec<Place>,
+    places: Vec<PartitionLag>,
     all: usize,
     /// None: it has not said yet how far it is.
     lag: Option<i64>,
@@ -40,7 +39,7 @@ struct Group {
 pub async fn show(caller: Caller, Params(Which { name }): Params<Which>) -> Result<Response, Trouble> {
     let admin = caller.link.client.admin();
     let described = admin.describe_group(&name).await?;
-    let mut places = groups::places(&admin, &described).await?;
+    let mut places = admin.group_lag(&described).await?;
     let (all, lag) = (places.len(), sum(&places));
     // Whoever is far behind is looked for.
     places.sort_by_key(|place| std::cmp::Reverse(place.lag()));
@@ -50,12 +49,12 @@ pub async fn show(caller: Caller, Params(Which { name }): Params<Which>) -> Resu
 }
 
 /// None: nothing is committed.
-pub fn sum(places: &[Place]) -> Option<i64> {
-    places.iter().filter_map(Place::lag).reduce(i64::saturating_add)
+pub fn sum(places: &[PartitionLag]) -> Option<i64> {
+    places.iter().filter_map(PartitionLag::lag).reduce(i64::saturating_add)
 }
 
 impl Group {
-    fn reader(&self, place: &Place) -> Option<&str> {
+    fn reader(&self, place: &PartitionLag) -> Option<&str> {
         let member = self.members.get(place.member?)?;
         Some(member.instance.as_deref().unwrap_or(&member.client_id))
     }
@@ -74,26 +73,26 @@ struct Preview {
     top: Top,
     name: String,
     to: String,
-    moves: Vec<Move>,
+    moves: Vec<OffsetChange>,
     /// For the form: exactly these offsets are set, whatever is written meanwhile.
     plan: String,
 }
 
 pub async fn preview(caller: Caller, Params(Wanted { name, to }): Params<Wanted>) -> Result<Response, Trouble> {
     let start = typed(&to, SystemTime::now()).map_err(Trouble::bad)?.unwrap_or(Start::Latest);
-    let moves = groups::plan(&caller.link.client.admin(), &name, start, &[]).await?.moves;
+    let moves = caller.link.client.admin().plan_offset_reset(&name, start, &[]).await?.moves;
     let plan = moves.iter().map(|m| format!("{} {} {}\n", m.topic, m.partition, m.to)).collect();
     render(&Preview { top: Top::of(&caller, "groups").await, name, to, moves, plan })
 }
 
 impl Preview {
-    fn shown(&self) -> &[Move] {
+    fn shown(&self) -> &[OffsetChange] {
         &self.moves[..self.moves.len().min(ROWS_MAX)]
     }
 }
 
 /// What a group has more or less to read after a reset.
-fn change(of: &Move) -> String {
+fn change(of: &OffsetChange) -> String {
     match of.from.map(|from| from.saturating_sub(of.to)) {
         None => "new".to_owned(),
         Some(0) => "stays".to_owned(),
@@ -119,17 +118,17 @@ pub async fn reset(caller: Caller, Extension(form): Extension<Form>) -> Result<R
     if moves.is_empty() {
         return Err(Trouble::bad("there is nothing to set"));
     }
-    groups::reset(&caller.link.client.admin(), name, &moves).await?;
+    caller.link.client.admin().apply_offset_reset(name, &moves).await?;
     let said = format!("Its members go on there when they come back: {} offsets are set.", number(moves.len() as u64));
     let top = Top::of(&caller, "groups").await;
     let back = format!("/group?name={}", link(name));
     render(&Done { top, title: format!("Group {name} is reset"), said, back, word: "Back to the group" })
 }
 
-fn planned(line: &str) -> Option<Move> {
+fn planned(line: &str) -> Option<OffsetChange> {
     let mut words = line.split_whitespace();
     let (topic, partition, to) = (words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-    words.next().is_none().then(|| Move { topic: topic.to_owned(), partition, from: None, to })
+    words.next().is_none().then(|| OffsetChange::new(topic, partition, to))
 }
 
 #[cfg(test)]
@@ -138,12 +137,16 @@ mod tests {
 
     #[test]
     fn a_plan_comes_back_as_it_went() {
-        let expected = Move { topic: "a.b".to_owned(), partition: 3, from: None, to: 17 };
+        let expected = OffsetChange::new("a.b", 3, 17);
         assert_eq!(planned("a.b 3 17\r"), Some(expected.clone()));
         for bad in ["", "a.b 3", "a.b 3 x", "a.b 3 17 1"] {
             assert_eq!(planned(bad), None, "{bad:?}");
         }
-        let changes = [None, Some(17), Some(1_017), Some(7)].map(|from| change(&Move { from, ..expected.clone() }));
+        let changes = [None, Some(17), Some(1_017), Some(7)].map(|from| {
+            let mut of = expected.clone();
+            of.from = from;
+            change(&of)
+        });
         assert_eq!(changes, ["new", "stays", "1,000 again", "10 left out"]);
     }
 }

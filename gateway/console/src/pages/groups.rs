@@ -12,7 +12,6 @@ use super::top::Top;
 use super::{Pager, render};
 use crate::caller::Caller;
 use crate::form::Params;
-use crate::groups::places;
 use crate::trouble::Trouble;
 
 const GROUPS_MAX: usize = 50;
@@ -73,7 +72,7 @@ async fn measure(admin: &Admin, info: GroupInfo) -> Group {
         if described.offsets.len().max(held) > PARTITIONS_MAX {
             return Some((members, None));
         }
-        Some((members, sum(&places(admin, &described).await.ok()?)))
+        Some((members, sum(&admin.group_lag(&described).await.ok()?)))
     };
     let measured = tokio::time::timeout(MEASURE, measured).await.ok().flatten();
     Group { members: measured.map(|(members, _)| members), lag: measured.and_then(|(_, lag)| lag), info }

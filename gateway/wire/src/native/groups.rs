@@ -72,6 +72,22 @@ pub struct DescribeGroup {
     pub after_offset: Option<GroupPartition>,
 }
 
+/// `CALL_DESCRIBE_GROUP` with all its fields. The first three are those of [`DescribeGroup`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[non_exhaustive]
+pub struct DescribeGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: String,
+    #[prost(string, tag = "2")]
+    pub after_member: String,
+    #[prost(message, optional, tag = "3")]
+    pub after_offset: Option<GroupPartition>,
+    /// The request fails with `UnstableOffset` while an open transaction holds an offset of one of these partitions. Older gateways
+    /// ignore this field.
+    #[prost(message, repeated, tag = "4")]
+    pub stable: Vec<GroupPartition>,
+}
+
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GroupPartition {
     #[prost(string, tag = "1")]

@@ -4,7 +4,7 @@ use esker_gateway_core::groups as core;
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 use esker_wire::native::{
-    ASSIGNED_MAX, AssignedTopic, CommittedOffset, DeleteGroup, DescribeGroup, DescribedGroup, Done, GroupInfo,
+    ASSIGNED_MAX, AssignedTopic, CommittedOffset, DeleteGroup, DescribeGroupRequest, DescribedGroup, Done, GroupInfo,
     GroupMember, ListGroups, ListedGroups, ResetOffsets,
 };
 
@@ -46,8 +46,21 @@ pub async fn list(caller: Caller<'_>, request: ListGroups) -> Result<ListedGroup
     Ok(answer)
 }
 
-pub async fn describe(caller: Caller<'_>, request: DescribeGroup) -> Result<DescribedGroup, ErrorInfo> {
+pub async fn describe(caller: Caller<'_>, request: DescribeGroupRequest) -> Result<DescribedGroup, ErrorInfo> {
     let name = &request.group;
+    if !request.stable.is_empty() {
+        let partitions = Some(request.stable.iter().map(|at| (at.topic.clone(), at.partition)).collect());
+        let fetch = core::Fetch { group: name.clone(), member: None, partitions, stable: true };
+        match groups::call(caller, core::Request::Fetch(fetch)).await? {
+            core::Response::Fetch(Ok(offsets)) if offsets.iter().any(|offset| offset.unstable) => {
+                let message = format!("group {name:?}: an open transaction holds offsets of these partitions");
+                return Err(ErrorInfo::new(ErrorCode::UnstableOffset, message));
+            }
+            core::Response::Fetch(Ok(_)) => {}
+            core::Response::Fetch(Err(code)) => return Err(failed_existing(caller, name, code.into())),
+            _ => return Err(unexpected()),
+        }
+    }
     let summary = groups::summarize(caller, name).await.map_err(|refusal| failed_existing(caller, name, refusal))?;
     let group = GroupInfo {
         name: name.clone(),
@@ -81,7 +94,7 @@ fn shown(Member { who, client_id, client_host: host, assigned }: Member) -> Grou
 }
 
 /// As much as one answer holds of what lies behind the places that the request names.
-fn page(request: &DescribeGroup, mut whole: DescribedGroup, offsets: Vec<core::Fetched>) -> DescribedGroup {
+fn page(request: &DescribeGroupRequest, mut whole: DescribedGroup, offsets: Vec<core::Fetched>) -> DescribedGroup {
     let mut room = ANSWER_BYTES;
     let members = std::mem::take(&mut whole.members);
     for member in members.into_iter().filter(|member| member.id > request.after_member) {
