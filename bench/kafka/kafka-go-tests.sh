@@ -3,7 +3,7 @@
 #   bench/kafka/kafka-go-tests.sh esker target/release/esker [pattern of go test -run]
 #   bench/kafka/kafka-go-tests.sh kafka [pattern]
 #   bench/kafka/kafka-go-tests.sh compare          what passed on Kafka and not on Esker, from the last run of each
-# By hand, not in CI: a run takes some ten minutes, and the tests know no other broker than localhost:9092, so that nothing else
+# Part of `.ci/run --long`. A run takes some ten minutes, and the tests know no other broker than localhost:9092, so that nothing else
 # may listen there. Everything is kept below target/kafka-go. Wanted: Go, and for Apache Kafka Java with Maven.
 set -euo pipefail
 version=v0.4.50

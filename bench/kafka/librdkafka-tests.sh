@@ -4,7 +4,7 @@
 #   bench/kafka/librdkafka-tests.sh kafka [options]
 #   bench/kafka/librdkafka-tests.sh source         builds the library alone, and says where it is
 #   bench/kafka/librdkafka-tests.sh table          what all runs so far gave, as the table of gateway/KAFKA-TESTS.md
-# By hand, not in CI: the list takes about a quarter of an hour. Everything is built below target/librdkafka, outside the
+# Part of `.ci/run --long`. The list takes about a quarter of an hour. Everything is built below target/librdkafka, outside the
 # repository's own build. Wanted: what librdkafka.sh says, g++, RapidJSON with headers, and Java with Maven (Apache Kafka, and its
 # console tools, which some tests call).
 set -euo pipefail
