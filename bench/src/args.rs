@@ -422,6 +422,12 @@ pub struct S3Args {
     pub listen: String,
     #[arg(long, default_value = "esker")]
     pub bucket: String,
+    /// Delay every response by this many milliseconds
+    #[arg(long, default_value_t = 0)]
+    pub first_byte_ms: u64,
+    /// Limit each response to this many MB/s; 0 is unlimited
+    #[arg(long, default_value_t = 0)]
+    pub request_mbps: u32,
 }
 
 #[derive(Args)]

@@ -1,10 +1,12 @@
 //! `esker-bench replay` and `s3`.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result};
 use esker_bench::cluster::find_esker;
 use esker_bench::history;
 use esker_bench::replay::{self, Plan, Report};
-use esker_s3stub::Stub;
+use esker_s3stub::{Stub, Timing};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::{HistoryArgs, ReplayArgs, S3Args};
@@ -72,6 +74,8 @@ pub async fn s3(args: S3Args) -> Result<()> {
     let stub = Stub::start_at(&args.listen, &args.bucket, "")
         .await
         .with_context(|| format!("can't listen on {}: choose another --listen", args.listen))?;
+    let first_byte = Duration::from_millis(args.first_byte_ms);
+    stub.set_timing(Timing { first_byte, bytes_per_second: u64::from(args.request_mbps) * 1_000_000 });
     println!("{}", stub.url(""));
     tokio::select! {
         _ = interrupt.recv() => {}

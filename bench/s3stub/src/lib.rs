@@ -5,6 +5,8 @@ mod answer;
 mod bucket;
 mod fault;
 mod server;
+mod timing;
 
 pub use fault::{Fault, Rule};
 pub use server::Stub;
+pub use timing::Timing;

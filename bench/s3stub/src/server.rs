@@ -8,7 +8,8 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::header;
+use axum::http::{StatusCode, header};
+use axum::routing::post;
 use axum::serve::ListenerExt;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -23,6 +24,7 @@ use tokio::task::JoinHandle;
 use crate::answer::{self, Answer};
 use crate::bucket::Bucket;
 use crate::fault::{Fault, Rule, pick};
+use crate::timing::Timing;
 
 /// A running server. It ends when this is dropped.
 pub struct Stub {
@@ -48,6 +50,9 @@ struct Inner {
     wants_md5: bool,
     /// Requests by method.
     requests: BTreeMap<String, u64>,
+    /// Ranged GETs that were served, and their bytes.
+    reads: (u64, u64),
+    timing: Timing,
 }
 
 /// What the system takes of an answer at once. Megabytes would keep a core for a millisecond, which a server on another machine
@@ -82,7 +87,7 @@ impl Stub {
         inner.bucket.exists = true;
         let (name, region, met) = (name.to_owned(), region.to_owned(), watch::Sender::new(0));
         let shared = Arc::new(Shared { name, region, state: Mutex::new(inner), met });
-        let router = Router::new().fallback(handle).with_state(shared.clone());
+        let router = Router::new().route("/_reads", post(take_reads)).fallback(handle_timed).with_state(shared.clone());
         let task = tokio::spawn(async move {
             // Ends with the task; an error of accept is retried inside.
             axum::serve(listener, router).await.ok();
@@ -131,6 +136,16 @@ impl Stub {
     pub fn requests(&self, method: &str) -> u64 {
         let state = self.shared.state.lock();
         state.requests.iter().filter(|(m, _)| method.is_empty() || *m == method).map(|(_, n)| n).sum()
+    }
+
+    /// The ranged GETs that were served since the last call, and their bytes. `POST /_reads` returns the same two numbers.
+    pub fn take_reads(&self) -> (u64, u64) {
+        std::mem::take(&mut self.shared.state.lock().reads)
+    }
+
+    /// For all later requests.
+    pub fn set_timing(&self, timing: Timing) {
+        self.shared.state.lock().timing = timing;
     }
 
     /// Full keys of all objects, in order.
@@ -185,7 +200,26 @@ impl Drop for Stub {
     }
 }
 
-async fn handle(State(shared): State<Arc<Shared>>, request: Request) -> Answer {
+async fn take_reads(State(shared): State<Arc<Shared>>) -> String {
+    let (gets, bytes) = std::mem::take(&mut shared.state.lock().reads);
+    format!("{gets} {bytes}\n")
+}
+
+async fn handle_timed(State(shared): State<Arc<Shared>>, request: Request) -> Answer {
+    let answer = handle(shared.clone(), request).await;
+    let timing = {
+        let mut state = shared.state.lock();
+        let length =
+            answer.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
+        if answer.status() == StatusCode::PARTIAL_CONTENT {
+            state.reads = (state.reads.0 + 1, state.reads.1 + length.unwrap_or(0));
+        }
+        state.timing
+    };
+    timing.apply(answer).await
+}
+
+async fn handle(shared: Arc<Shared>, request: Request) -> Answer {
     let (head, body) = request.into_parts();
     let method = head.method.as_str().to_owned();
     let target = head.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
