@@ -73,7 +73,7 @@ pub async fn run(plan: &Plan) -> Result<Report> {
     config.store.replay_requests = (plan.readers * DEPTH) as u32;
     config.scan.fetch_bytes = ByteCount((plan.readers * DEPTH) as u64 * REQUEST);
     config.scan.read_ahead = ByteCount(DEPTH as u64 * REQUEST);
-    config.scan.read_ahead_total = config.scan.fetch_bytes;
+    config.scan.read_ahead_total = ByteCount(2 * config.scan.fetch_bytes.0);
     config.validate().map_err(anyhow::Error::msg)?;
     let store = Store::open(&plan.store, config.store.clone(), StoreMetrics::default())?;
     store.probe().await?;

@@ -18,11 +18,12 @@ pub struct Config {
     /// What replays and other scans read. Separate, so that a replay from offset 0 never evicts what live consumers
     /// read.
     pub scan: PoolConfig,
-    /// Folder for both pools' SSD tiers. Empty: memory only. What is in it may be deleted at any time.
+    /// Directory of the SSD cache, which stays warm over restarts and may be deleted at any time. Empty: memory only. If not set,
+    /// `standalone` uses `cache` in its data directory, unless the bucket is a local directory.
     #[schemars(extend("rank" = "operator"))]
     pub ssd_dir: PathBuf,
     /// Memory for decoded manifest pages and footers. A page takes about 200 KiB and finds 1,000 segments, a footer
-    /// 60 bytes per MiB of log.
+    /// 60 bytes per MiB of log. If not set: 1/128 of the machine's or container's memory, from 8MiB to 256MiB.
     pub index_memory: ByteCount,
     /// How the SSD tier reads and writes files.
     pub io_engine: IoEngine,
@@ -43,21 +44,23 @@ pub enum IoEngine {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct PoolConfig {
-    /// Memory for blocks.
+    /// Memory for blocks. If not set: 1/32 (`tail`) or 1/64 (`scan`) of the machine's or container's memory, from 8MiB to 1GiB.
     #[schemars(extend("rank" = "operator"))]
     pub memory: ByteCount,
-    /// SSD for blocks, 0 for none. At least 64 MiB, because space is freed in pieces of 16 MiB. Needs `ssd-dir`.
+    /// Disk space for blocks in `ssd-dir`: 0, or at least 64MiB. It is not preallocated. If not set, both pools together take a tenth
+    /// of the file system, but at most 16GiB and a quarter of its free space.
     #[schemars(extend("rank" = "operator"))]
     pub ssd: ByteCount,
     /// Blocks that may wait to be written to the SSD, in bytes. When it is full, a block is not written: the cache
-    /// only gets colder.
+    /// only gets colder. If not set for `scan`: 1/128 of the memory, from 16MiB to 128MiB.
     pub write_queue: ByteCount,
     /// Bytes that may be on their way from the store at once, over all readers of the pool.
     pub fetch_bytes: ByteCount,
     /// Largest read-ahead of one sequential reader.
     pub read_ahead: ByteCount,
-    /// What all sequential readers together read ahead. Many of them get equal shares, but a block each (about 1 MiB) at least: a
-    /// thousand replays at once take a gigabyte, and not a thousand times `read-ahead`.
+    /// Memory for records that were read from bookies or the bucket and not yet sent, over all consumers. If it is exhausted, a Kafka
+    /// connection or a native stream still reads one block (about 1 MiB) at a time. If not set: 1/16 of the machine's or container's
+    /// memory, from 32MiB to 1GiB.
     pub read_ahead_total: ByteCount,
     /// Most bytes per second that this pool reads from SSD and store together, 0 for no bound. Keeps a replay from
     /// taking the line from live traffic. What scans read of segments that are in the bucket and still on bookies counts too.

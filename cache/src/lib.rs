@@ -10,5 +10,5 @@ pub mod reader;
 pub use config::{Config, IoEngine, PoolConfig};
 pub use esker_store::{self as store, recover, testing};
 pub use esker_store::{Class, Error, Inspect, Kind, Listed, Location, Store, StoreConfig, Upload};
-pub use pools::{BlockKey, Pool, Pools};
+pub use pools::{BlockKey, Budget, Pool, Pools, Reservation};
 pub use reader::{For, Reader, Scan, Start};

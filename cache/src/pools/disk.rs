@@ -48,8 +48,49 @@ impl Folder {
         Ok(Self { path: dir.join(name), _lock: Arc::new(lock) })
     }
 
-    pub(super) fn pool(&self, name: &str) -> PathBuf {
-        self.path.join(name)
+    /// The directory of one pool. Deletes what an earlier size of the pool left. None: the pool has no SSD tier.
+    pub(super) fn pool(&self, name: &str, files: Files) -> Option<PathBuf> {
+        let dir = (files.count > 0).then(|| self.path.join(format!("{name}-{}", files.bytes)));
+        // What cannot be deleted only takes space.
+        for other in listed(&self.path) {
+            let is_of_pool = other.file_name().is_some_and(|other| other.to_string_lossy().starts_with(name));
+            if is_of_pool && Some(&other) != dir.as_ref() {
+                let _ = std::fs::remove_dir_all(other);
+            }
+        }
+        let dir = dir?;
+        // The library panics if it cannot create the directory.
+        if let Err(error) = std::fs::create_dir_all(&dir) {
+            tracing::warn!(dir = %dir.display(), %error, "cannot create the SSD cache directory; caching in memory only");
+            return None;
+        }
+        // The library numbers the files from 0, with leading zeros.
+        for file in listed(&dir).into_iter().skip(files.count) {
+            let _ = std::fs::remove_file(file);
+        }
+        Some(dir)
+    }
+}
+
+/// In the order of their names.
+fn listed(dir: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<_> = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    paths
+}
+
+/// How a pool's SSD tier is divided into sparse files. Space is freed a file at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Files {
+    pub count: usize,
+    pub bytes: usize,
+}
+
+impl Files {
+    /// Every file is opened and read at the start and stays open, so a larger tier gets larger files: at most 64 up to 64 GiB.
+    pub(super) fn of(capacity: usize) -> Self {
+        let bytes = capacity.div_ceil(64).next_power_of_two().clamp(16 << 20, 1 << 30);
+        Self { count: capacity / bytes, bytes }
     }
 }
 
@@ -62,6 +103,20 @@ mod tests {
         let lock = Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.lock");
         let text = std::fs::read_to_string(lock).expect("the workspace has a lock file");
         assert!(text.contains(&format!("name = \"foyer\"\nversion = \"{FOYER}\"\n")), "raise FOYER with the library");
+    }
+
+    #[test]
+    fn a_large_tier_has_few_files_and_a_smaller_one_frees_the_rest() {
+        let counts = [0, 64 << 20, 14 << 30, 64 << 30, 1 << 40].map(|capacity| Files::of(capacity).count);
+        assert_eq!(counts, [0, 4, 56, 64, 1_024]);
+        let root = tempfile::tempdir().expect("temporary directory");
+        let folder = Folder::open(root.path()).expect("usable");
+        let dir = folder.pool("scan", Files::of(128 << 20)).expect("created");
+        (0..8).for_each(|n| std::fs::write(dir.join(format!("file-{n:08}")), "x").expect("writable"));
+        assert_eq!(folder.pool("scan", Files::of(64 << 20)), Some(dir.clone()));
+        assert_eq!(listed(&dir).last(), Some(&dir.join("file-00000003")));
+        assert!(folder.pool("tail", Files::of(0)).is_none() && dir.exists());
+        assert!(folder.pool("scan", Files::of(1 << 40)).is_some() && !dir.exists());
     }
 
     #[test]

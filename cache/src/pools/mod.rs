@@ -4,6 +4,7 @@
 //! a cache is a miss, and every block is checked by its reader's own checksum on every hit.
 
 mod block;
+mod budget;
 mod disk;
 mod failures;
 mod flight;
@@ -15,6 +16,7 @@ use crate::config::Config;
 use crate::store::Error;
 
 pub use block::{BlockKey, Want};
+pub use budget::{Budget, Reservation};
 pub use flight::Pending;
 pub use metrics::PoolMetrics;
 pub use pool::{Pool, Source};

@@ -14,7 +14,8 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::block::{BLOCK_MAX, Block, Want};
-use super::disk::Folder;
+use super::budget::Budget;
+use super::disk::{Files, Folder};
 use super::failures::Failures;
 use super::flight::{Flights, Lead, Pending};
 use super::metrics::{Counters, From, PoolMetrics};
@@ -45,6 +46,8 @@ struct Inner {
     failures: Failures,
     /// One permit for each KiB on its way from the store.
     fetch: Semaphore,
+    ssd_reads: Semaphore,
+    read_ahead: Budget,
     pace: Pace,
     counters: Counters,
     /// Held by each sequential reader, and here.
@@ -61,13 +64,15 @@ impl std::fmt::Debug for Pool {
 
 /// Longest wait for the SSD. Slower than this, the store is the better place.
 const SSD_PATIENCE: Duration = Duration::from_secs(1);
+/// Concurrent reads from the SSD: each occupies a thread.
+const SSD_READS: usize = 16;
+/// Longest wait for one of these.
+const SSD_QUEUE_PATIENCE: Duration = Duration::from_secs(5);
 /// Fetches of one block whose bytes fail their check, before the object itself counts as damaged: a bit may flip on
 /// the way.
 const FETCHES_MAX: usize = 3;
 /// Memory that one cached block takes beside its bytes.
 const OVERHEAD: usize = 160;
-/// Space on SSD is freed in pieces of this size.
-const SSD_BLOCK: usize = 16 << 20;
 
 impl Pool {
     pub(super) async fn open(
@@ -77,9 +82,9 @@ impl Pool {
         folder: Option<Folder>,
         metrics: &PoolMetrics,
     ) -> Result<Self, Error> {
-        let folder = folder.filter(|_| config.ssd.0 > 0);
-        let cache = match &folder {
-            Some(folder) => hybrid(name, &config, engine, &folder.pool(name)).await,
+        let files = Files::of(config.ssd.as_usize());
+        let cache = match folder.as_ref().and_then(|folder| folder.pool(name, files)) {
+            Some(dir) => hybrid(name, &config, engine, &dir).await,
             None => None,
         };
         let (cache, folder) = match cache {
@@ -93,6 +98,8 @@ impl Pool {
             flights: Flights::default(),
             failures: Failures::default(),
             fetch: Semaphore::new(permits.clamp(1, Semaphore::MAX_PERMITS)),
+            ssd_reads: Semaphore::new(SSD_READS),
+            read_ahead: Budget::new(config.read_ahead_total.as_usize()),
             pace: Pace::new(config.bytes_per_second.0),
             counters: metrics.of(name),
             scans: Arc::default(),
@@ -106,6 +113,11 @@ impl Pool {
         &self.inner.config
     }
 
+    /// `read-ahead-total`.
+    pub fn read_ahead(&self) -> &Budget {
+        &self.inner.read_ahead
+    }
+
     /// Counts a sequential reader for as long as it holds this.
     pub(crate) fn join_scans(&self) -> Arc<()> {
         self.inner.scans.clone()
@@ -113,7 +125,7 @@ impl Pool {
 
     /// Bytes that each of the sequential readers there are may hold.
     pub(crate) fn share_of_scan(&self) -> usize {
-        self.inner.config.read_ahead_total.as_usize() / (Arc::strong_count(&self.inner.scans) - 1).max(1)
+        self.inner.read_ahead.speculative_limit() / (Arc::strong_count(&self.inner.scans) - 1).max(1)
     }
 
     /// Bytes of blocks in memory, and what each takes beside them.
@@ -217,6 +229,10 @@ impl Pool {
         if job.fresh || !inner.cache.is_hybrid() || !inner.cache.storage().may_contains(&job.want.key) {
             return Some(job);
         }
+        let Ok(Ok(_permit)) = tokio::time::timeout(SSD_QUEUE_PATIENCE, inner.ssd_reads.acquire()).await else {
+            inner.counters.faults.inc();
+            return Some(job);
+        };
         match tokio::time::timeout(SSD_PATIENCE, inner.cache.get(&job.want.key)).await {
             Ok(Ok(Some(entry))) => {
                 let bytes = entry.value().0.clone();
@@ -378,10 +394,10 @@ async fn build(
 ) -> foyer::Result<Built> {
     let memory = config.memory.as_usize();
     let queue = config.write_queue.as_usize();
-    let capacity = config.ssd.as_usize() / SSD_BLOCK * SSD_BLOCK;
-    let device = FsDeviceBuilder::new(dir).with_capacity(capacity).build()?;
+    let files = Files::of(config.ssd.as_usize());
+    let device = FsDeviceBuilder::new(dir).with_capacity(files.count * files.bytes).build()?;
     let storage = BlockEngineConfig::new(device)
-        .with_block_size(SSD_BLOCK)
+        .with_block_size(files.bytes)
         .with_buffer_pool_size(queue)
         .with_submit_queue_size_threshold(queue);
     HybridCacheBuilder::new()

@@ -3,6 +3,7 @@
 //! Everything is verified before it is used, against the checksum that the part above it names, so neither a cache nor
 //! a store can slip in other bytes. A question about an offset costs at most four requests when nothing is cached.
 
+mod coalesce;
 mod index;
 mod scan;
 mod source;
@@ -18,8 +19,9 @@ use esker_types::{ClusterId, Offset, SegmentId};
 
 use crate::pools::{Pool, Pools};
 use crate::store::{Class, Error, Kind, Store};
+use coalesce::Coalescer;
 use index::Index;
-use source::Located;
+use source::{Located, Origin, Preload};
 
 pub use scan::{Scan, Start};
 
@@ -49,7 +51,7 @@ pub struct Reader {
 
 #[derive(Debug)]
 struct Inner {
-    store: Store,
+    ranges: Coalescer,
     pools: Pools,
     cluster: ClusterId,
     index: Index,
@@ -61,11 +63,12 @@ const PAGES_MAX: usize = 4_096;
 impl Reader {
     /// `index_memory` bounds the decoded pages and footers.
     pub fn new(store: Store, pools: Pools, cluster: ClusterId, index_memory: ByteCount) -> Self {
-        Self { inner: Arc::new(Inner { store, pools, cluster, index: Index::new(index_memory) }) }
+        let (ranges, index) = (Coalescer::new(store), Index::new(index_memory));
+        Self { inner: Arc::new(Inner { ranges, pools, cluster, index }) }
     }
 
     pub fn store(&self) -> &Store {
-        &self.inner.store
+        &self.inner.ranges.store
     }
 
     /// Bytes of decoded pages and footers in memory.
@@ -156,7 +159,7 @@ impl Reader {
             return Err(damaged(of, "longer than any page"));
         }
         // Lookups of scans are few, and what they touch serves all: the tail pool keeps the index of both.
-        let (want, source) = source::page(&self.inner.store, of, by.class());
+        let (want, source) = source::page(&self.inner.ranges, of, by.class());
         let bytes = self.inner.pools.tail.get(want, source).await?;
         let page = manifest::decode_page(self.inner.cluster, of, &bytes).map_err(|e| damaged(of, &e.to_string()))?;
         Ok(self.inner.index.keep_page(of.key, page, bytes.len()))
@@ -167,6 +170,23 @@ impl Reader {
     /// # Errors
     /// As [`Reader::segment_at`]; `NotFound` if the object is gone: ask metadata again.
     pub async fn footer(&self, segment: SegmentId, place: &ObjectPlace, by: For) -> Result<Arc<Footer>, Error> {
+        self.footer_with(segment, place, by, None).await
+    }
+
+    /// Reads the footer for a scan. With `preloads` the blocks are fetched in the same round trip.
+    async fn open(&self, segment: SegmentId, place: &ObjectPlace, by: For, preloads: bool) -> Result<Located, Error> {
+        let preload = preloads.then(|| Preload::of(place));
+        let footer = self.footer_with(segment, place, by, preload.clone()).await?;
+        Ok(self.located(segment, place, footer, by.class()).preloaded(preload))
+    }
+
+    async fn footer_with(
+        &self,
+        segment: SegmentId,
+        place: &ObjectPlace,
+        by: For,
+        preload: Option<Arc<Preload>>,
+    ) -> Result<Arc<Footer>, Error> {
         if let Some(footer) = self.inner.index.footer(segment, place) {
             return Ok(footer);
         }
@@ -174,7 +194,7 @@ impl Reader {
         if place.footer_len as usize > Footer::LEN_MAX {
             return Err(broken("its footer is longer than any"));
         }
-        let (want, source) = source::footer(&self.inner.store, place, by.class());
+        let (want, source) = source::footer(self.origin(place, by.class()), place, preload);
         let bytes = self.inner.pools.tail.get(want, source).await?;
         let identity = self.identity(place);
         let footer =
@@ -198,7 +218,7 @@ impl Reader {
         number: u32,
         by: For,
     ) -> Result<Block, Error> {
-        let located = self.located(segment, place, footer.clone(), by);
+        let located = Arc::new(self.located(segment, place, footer.clone(), by.class()));
         let want = located.want(number).ok_or_else(|| {
             Error::new(Kind::Invalid, "read", place.key.to_string(), format!("no block {number} of segment {segment}"))
         })?;
@@ -228,8 +248,12 @@ impl Reader {
         Identity { cluster: self.inner.cluster, key: place.key }
     }
 
-    fn located(&self, segment: SegmentId, place: &ObjectPlace, footer: Arc<Footer>, by: For) -> Arc<Located> {
-        Arc::new(Located::new(self.inner.store.clone(), self.identity(place), segment, footer, by.class()))
+    fn located(&self, segment: SegmentId, place: &ObjectPlace, footer: Arc<Footer>, class: Class) -> Located {
+        Located::new(self.origin(place, class), self.identity(place), segment, footer)
+    }
+
+    fn origin(&self, place: &ObjectPlace, class: Class) -> Origin {
+        Origin::of(&self.inner.ranges, place, class)
     }
 }
 

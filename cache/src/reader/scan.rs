@@ -1,19 +1,20 @@
 //! Reading segments front to back, ahead of the consumer.
 //!
 //! The window of bytes that are asked for but not handed out yet begins small and doubles whenever the consumer had to
-//! wait: one that keeps up reads with large requests, one that reads a little and leaves costs little.
+//! wait: one that keeps up reads with large requests, one that reads a little and leaves costs little. The window extends
+//! across segments, and a small segment is fetched together with its footer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use esker_cache_core::object::{Block, Footer};
+use esker_cache_core::object::{BLOCK_TARGET, Block, Footer};
 use esker_metadata_core::ObjectPlace;
 use esker_types::{Offset, SegmentId};
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::source::Located;
 use super::{For, Reader, decode};
-use crate::pools::{Pending, Want};
+use crate::pools::{Pending, Reservation, Want};
 use crate::store::{Error, Kind};
 
 /// Where a scan begins in its first segment.
@@ -27,8 +28,8 @@ pub enum Start {
     Time(i64),
 }
 
-/// A sequential reader. Holds at most the pool's `read-ahead`, or its share of `read-ahead-total`, and one block more, in
-/// memory.
+/// A sequential reader. Holds at most the pool's `read-ahead`, or its share of `read-ahead-total`. All of that is reserved in the
+/// pool's budget, except the one block that [`Scan::next`] waits for when the budget is exhausted.
 #[derive(Debug)]
 pub struct Scan {
     reader: Reader,
@@ -36,8 +37,8 @@ pub struct Scan {
     start: Start,
     /// Segments not opened yet, in order.
     fed: VecDeque<(SegmentId, ObjectPlace)>,
-    /// The footer of the first of `fed`, on its way.
-    opening: Option<JoinHandle<Result<Arc<Footer>, Error>>>,
+    /// Segments whose footers are in flight, in order. They precede `fed`.
+    opening: VecDeque<Opening>,
     /// Why the next segment can't be opened. Told when all before it is handed out.
     failed: Option<Error>,
     current: Option<Current>,
@@ -53,10 +54,30 @@ pub struct Scan {
 }
 
 #[derive(Debug)]
+struct Opening {
+    task: AbortOnDropHandle<Result<Located, Error>>,
+    /// Of the segment's blocks.
+    bytes: usize,
+    /// For all blocks of a small segment.
+    reserved: Option<Reservation>,
+}
+
+#[derive(Debug)]
 struct Current {
     located: Arc<Located>,
     /// First block not asked for.
     next: u32,
+    /// See [`Opening::reserved`].
+    reserved: Option<Reservation>,
+}
+
+impl Current {
+    /// Bytes of the blocks that are not requested yet.
+    fn remaining(&self) -> usize {
+        let rest = self.located.footer().blocks.get(self.next as usize..).unwrap_or_default();
+        let span = rest.first().zip(rest.last());
+        span.map_or(0, |(first, last)| (last.position - first.position) as usize + last.stored as usize)
+    }
 }
 
 #[derive(Debug)]
@@ -65,10 +86,13 @@ struct Ahead {
     number: u32,
     length: usize,
     pending: Pending,
+    _reserved: Option<Reservation>,
 }
 
 /// The first window. About two blocks: one to hand out, one on its way.
 const WINDOW_MIN: usize = 2 << 20;
+/// A segment of at most this many stored bytes is fetched together with its footer.
+const SMALL_SEGMENT: usize = BLOCK_TARGET;
 /// Requests of one scan that may be under way at once, at full window.
 const REQUESTS: usize = 4;
 /// A pool that is held to a rate gets pieces of no more than this part of a second's worth: large ones would come in bursts
@@ -89,7 +113,7 @@ impl Scan {
             by,
             start,
             fed: VecDeque::new(),
-            opening: None,
+            opening: VecDeque::new(),
             failed: None,
             current: None,
             last: None,
@@ -143,47 +167,60 @@ impl Scan {
         self.last.as_ref().map(|located| located.footer())
     }
 
-    /// Asks for blocks until the window is full. Waits only if there is nothing to hand out.
+    /// Requests blocks and footers until the window is full. Waits only if there is nothing to hand out.
     async fn fill(&mut self) -> Result<(), Error> {
         loop {
-            if self.failed.is_some() {
-                return if self.ahead.is_empty() { self.failed.take().map_or(Ok(()), Err) } else { Ok(()) };
+            if let Some(error) = &self.failed {
+                return if self.ahead.is_empty() { Err(error.clone()) } else { Ok(()) };
             }
             self.ask();
-            if self.current.is_some() {
-                // The window is full. What comes behind this segment can be looked up meanwhile.
-                self.open_ahead();
-                return Ok(());
-            }
             self.open_ahead();
-            let Some(opening) = &mut self.opening else { return Ok(()) };
-            if !self.ahead.is_empty() && !opening.is_finished() {
-                return Ok(());
-            }
-            let opened = opening.await;
-            self.opening = None;
-            match opened.unwrap_or_else(|_| Err(Error::new(Kind::Shutdown, "read", "a segment", ""))) {
-                Err(error) => self.failed = Some(error),
-                Ok(footer) => {
-                    if let Some((segment, place)) = self.fed.pop_front() {
-                        self.begin(segment, &place, footer);
-                    }
+            let Some(first) = self.opening.front_mut().filter(|_| self.current.is_none()) else { return Ok(()) };
+            if !first.task.is_finished() {
+                if !self.ahead.is_empty() {
+                    return Ok(());
+                }
+                if self.last.is_some() {
+                    self.window = (self.window * 2).min(self.window_max);
                 }
             }
+            let opened = (&mut first.task).await;
+            let reserved = self.opening.pop_front().and_then(|opening| opening.reserved);
+            match opened.unwrap_or_else(|_| Err(Error::new(Kind::Shutdown, "read", "a segment", ""))) {
+                Ok(located) => self.begin(located, reserved),
+                Err(error) => self.failed = Some(error),
+            }
         }
     }
 
+    /// Opens the segments that the window reaches, at most one for each MiB of it, and the next large segment in any case.
     fn open_ahead(&mut self) {
-        if self.opening.is_some() {
-            return;
-        }
-        if let Some((segment, place)) = self.fed.front() {
-            let (reader, segment, place, by) = (self.reader.clone(), *segment, place.clone(), self.by);
-            self.opening = Some(tokio::spawn(async move { reader.footer(segment, &place, by).await }));
+        let (window, budget) = (self.window(), self.reader.pool(self.by).read_ahead());
+        let requested = self.ahead_bytes + self.current.as_ref().map_or(0, Current::remaining);
+        let mut distance = self.opening.iter().fold(requested, |sum, opening| sum.saturating_add(opening.bytes));
+        while self.opening.len() < self.window / SMALL_SEGMENT {
+            let Some((segment, place)) = self.fed.front().cloned() else { return };
+            let bytes = usize::try_from(place.len).unwrap_or(usize::MAX);
+            let is_needed = self.ahead.is_empty() && self.current.is_none() && self.opening.is_empty();
+            let is_small = bytes <= SMALL_SEGMENT;
+            let fits = is_small && (is_needed || distance.saturating_add(bytes) <= window);
+            let reserved = if fits { budget.reserve_speculative(bytes) } else { None };
+            let is_due = if is_small { reserved.is_some() } else { self.opening.is_empty() || distance < window };
+            if !is_due && !is_needed {
+                return;
+            }
+            let is_one_block = place.footer_len as usize == Footer::encoded_len(1);
+            let preloads = reserved.is_some() || (is_small && is_one_block);
+            let (reader, by) = (self.reader.clone(), self.by);
+            let task = tokio::spawn(async move { reader.open(segment, &place, by, preloads).await });
+            self.opening.push_back(Opening { task: AbortOnDropHandle::new(task), bytes, reserved });
+            self.fed.pop_front();
+            distance = distance.saturating_add(bytes);
         }
     }
 
-    fn begin(&mut self, segment: SegmentId, place: &ObjectPlace, footer: Arc<Footer>) {
+    fn begin(&mut self, located: Located, reserved: Option<Reservation>) {
+        let footer = located.footer();
         let end = footer.blocks.len() as u32;
         let next = match std::mem::replace(&mut self.start, Start::Begin) {
             Start::Begin => 0,
@@ -191,44 +228,49 @@ impl Scan {
             Start::Offset(offset) => footer.block_of(offset).unwrap_or(0),
             Start::Time(timestamp) => footer.block_at(timestamp).unwrap_or(end),
         };
-        let located = self.reader.located(segment, place, footer, self.by);
-        self.current = Some(Current { located, next });
+        self.current = Some(Current { located: Arc::new(located), next, reserved });
     }
 
-    /// Requests of a quarter of the window each, or less, while there is room for one. Ends the segment after its last block.
+    /// Makes requests of up to a quarter of the window while the window and the budget allow it. Ends the segment after its last
+    /// block.
     fn ask(&mut self) {
-        let window = self.window();
+        let (window, pool) = (self.window(), self.reader.pool(self.by));
         let request = (window / REQUESTS).clamp(1, self.request_max);
-        while self.ahead.is_empty() || self.ahead_bytes + request <= window {
-            let Some(current) = &mut self.current else { return };
-            let mut wants: Vec<Want> = Vec::new();
-            let (first, mut bytes) = (current.next, 0);
-            while let Some(want) = current.located.want(current.next) {
-                if !wants.is_empty() && bytes + want.length > request {
-                    break;
-                }
-                bytes += want.length;
-                wants.push(want);
-                current.next += 1;
+        while let Some(current) = &mut self.current {
+            let (is_needed, is_reserved) = (self.ahead.is_empty(), current.reserved.is_some());
+            if !is_needed && !is_reserved && self.ahead_bytes + request > window {
+                return;
             }
             let located = current.located.clone();
+            let mut wants = run(&located, current.next, if is_reserved { usize::MAX } else { request });
+            let bytes = wants.iter().map(|want| want.length).sum();
+            let mut reserved = current.reserved.take().or_else(|| pool.read_ahead().reserve_speculative(bytes));
+            match reserved {
+                Some(_) => {}
+                None if is_needed => wants.truncate(1),
+                None => return,
+            }
+            for (want, pending) in wants.iter().zip(pool.request(wants.clone(), located.clone())) {
+                let (number, length) = (current.next, want.length);
+                let _reserved = reserved.as_mut().map(|reserved| reserved.split(length));
+                self.ahead.push_back(Ahead { located: located.clone(), number, length, pending, _reserved });
+                self.ahead_bytes += length;
+                current.next += 1;
+            }
             if located.want(current.next).is_none() {
                 self.current = None;
-            }
-            self.ahead_bytes += bytes;
-            let lengths: Vec<usize> = wants.iter().map(|want| want.length).collect();
-            let pending = self.reader.pool(self.by).request(wants, located.clone());
-            for ((number, length), pending) in (first..).zip(lengths).zip(pending) {
-                self.ahead.push_back(Ahead { located: located.clone(), number, length, pending });
             }
         }
     }
 }
 
-impl Drop for Scan {
-    fn drop(&mut self) {
-        if let Some(opening) = &self.opening {
-            opening.abort();
-        }
-    }
+/// The blocks from `first` on that fit into `bytes_max`, but at least one if there is one.
+fn run(located: &Located, first: u32, bytes_max: usize) -> Vec<Want> {
+    let mut bytes = 0;
+    let fits = |want: &Want| {
+        let is_first = bytes == 0;
+        bytes += want.length;
+        is_first || bytes <= bytes_max
+    };
+    (first..).map_while(|number| located.want(number)).take_while(fits).collect()
 }

@@ -8,7 +8,7 @@ use esker_cache_core::object::Footer;
 use esker_metadata_core::ObjectPlace;
 use esker_types::SegmentId;
 
-use super::source::{self, Located};
+use super::source;
 use super::{Reader, damaged};
 use crate::pools::{Source, Want};
 use crate::store::{Class, Error, Kind};
@@ -26,7 +26,7 @@ impl Reader {
     /// # Errors
     /// Those of the store; `NotFound` if it is missing; `Damaged` if it is corrupt.
     pub async fn verify_page(&self, of: &PageRef) -> Result<Arc<Page>, Error> {
-        let (want, source) = source::page(&self.inner.store, of, CLASS);
+        let (want, source) = source::page(&self.inner.ranges, of, CLASS);
         let bytes = load(&of.key.to_string(), want, &*source).await?;
         decode_page(self.inner.cluster, of, &bytes).map(Arc::new).map_err(|e| damaged(of, &e.to_string()))
     }
@@ -36,7 +36,7 @@ impl Reader {
     /// # Errors
     /// As [`Reader::verify_page`].
     pub async fn verify_footer(&self, segment: SegmentId, place: &ObjectPlace) -> Result<Arc<Footer>, Error> {
-        let (key, (want, source)) = (place.key.to_string(), source::footer(&self.inner.store, place, CLASS));
+        let (key, (want, source)) = (place.key.to_string(), source::footer(self.origin(place, CLASS), place, None));
         let bytes = load(&key, want, &*source).await?;
         let footer = Footer::decode(&self.identity(place), segment, place.footer_position, &bytes);
         footer.map(Arc::new).map_err(|e| Error::new(Kind::Damaged, "read", key, e.to_string()))
@@ -47,8 +47,7 @@ impl Reader {
     /// # Errors
     /// As [`Reader::verify_page`].
     pub async fn verify_block(&self, place: &ObjectPlace, footer: &Arc<Footer>, number: u32) -> Result<usize, Error> {
-        let (store, segment) = (self.inner.store.clone(), footer.facts.segment);
-        let located = Located::new(store, self.identity(place), segment, footer.clone(), CLASS);
+        let located = self.located(footer.facts.segment, place, footer.clone(), CLASS);
         let want = located.want(number);
         let want =
             want.ok_or_else(|| Error::new(Kind::Invalid, "read", located.key(), format!("no block {number}")))?;

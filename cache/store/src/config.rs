@@ -30,12 +30,15 @@ pub struct StoreConfig {
     pub parts_in_flight: u32,
     /// Requests on behalf of a waiting client, at once.
     pub foreground_requests: u32,
-    /// Requests of replays, at once. Fewer, so that they leave room on the line for those that wait.
+    /// Concurrent requests of replays. At 30 ms a request, 64 requests of one block each carry about 1.5 GB/s.
     pub replay_requests: u32,
     /// Requests of the offload, at once.
     pub offload_requests: u32,
     /// Requests of sweeps, merges and the like, at once.
     pub background_requests: u32,
+    /// Most reads for consumers that are hedged, in percent. If a GET takes four times as long as usual, and at least 100 ms, a
+    /// second one is sent and the first response is used. 0 disables hedging.
+    pub hedge_percent: u32,
 }
 
 impl Default for StoreConfig {
@@ -49,9 +52,10 @@ impl Default for StoreConfig {
             part_bytes: ByteCount::mib(8),
             parts_in_flight: 2,
             foreground_requests: 32,
-            replay_requests: 16,
+            replay_requests: 64,
             offload_requests: 8,
             background_requests: 4,
+            hedge_percent: 5,
         }
     }
 }
@@ -71,6 +75,9 @@ impl StoreConfig {
                 "store.attempt-timeout is {}: must be above 0 and at most store.deadline ({})",
                 self.attempt_timeout, self.deadline
             ));
+        }
+        if self.hedge_percent > 100 {
+            return Err(format!("store.hedge-percent is {}: must be 0 to 100", self.hedge_percent));
         }
         let counts = [
             ("parts-in-flight", self.parts_in_flight),

@@ -178,7 +178,7 @@ async fn many_scans_share_what_one_may_hold() {
     for got in futures_util::future::join_all(scans.iter_mut().map(rest)).await {
         assert_eq!(got, world.all());
     }
-    assert!(scans.iter().all(|scan| scan.window() == 256 << 10), "a sixteenth each");
+    assert!(scans.iter().all(|scan| scan.window() == 192 << 10), "a sixteenth each of the speculative three quarters");
     scans.truncate(1);
     assert!(scans[0].window() > 1 << 20, "the last one has it all: {}", scans[0].window());
 }

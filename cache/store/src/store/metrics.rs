@@ -40,6 +40,7 @@ pub struct StoreMetrics {
     read: Counter,
     written: Counter,
     refused: Counter,
+    hedged: Counter,
     active: Family<ClassLabel, Gauge>,
 }
 
@@ -54,6 +55,7 @@ impl Default for StoreMetrics {
             read: Counter::default(),
             written: Counter::default(),
             refused: Counter::default(),
+            hedged: Counter::default(),
             active: Family::default(),
         }
     }
@@ -69,6 +71,7 @@ impl StoreMetrics {
         to.register_with_unit("read", "Bytes read from the object store", Unit::Bytes, m.read.clone());
         to.register_with_unit("written", "Bytes written to the object store", Unit::Bytes, m.written.clone());
         to.register("retries_refused", "Retries not made because the budget was spent", m.refused.clone());
+        to.register("hedged_requests", "Second GETs sent because the first was slow", m.hedged.clone());
         to.register("requests_active", "Requests under way", m.active.clone());
         m
     }
@@ -87,6 +90,10 @@ impl StoreMetrics {
 
     pub(crate) fn retry_refused(&self) {
         self.refused.inc();
+    }
+
+    pub(crate) fn hedged(&self) {
+        self.hedged.inc();
     }
 
     pub(crate) fn bytes_read(&self, bytes: u64) {

@@ -9,6 +9,7 @@ mod class;
 mod clients;
 mod credentials;
 mod error;
+mod hedge;
 mod http;
 mod list;
 mod location;
@@ -34,6 +35,7 @@ use tokio::time::Instant;
 use crate::config::StoreConfig;
 use class::Gates;
 use clients::Clients;
+use hedge::Hedging;
 use open::OnAws;
 use retry::RetryBudget;
 
@@ -65,6 +67,7 @@ struct Inner {
     config: StoreConfig,
     gates: Gates,
     budget: RetryBudget,
+    hedging: Hedging,
     metrics: StoreMetrics,
     read_only: AtomicBool,
 }

@@ -82,7 +82,8 @@ impl Store {
         );
         let gates = Gates::new(&config);
         let budget = RetryBudget::new(config.retry_budget);
-        let inner = Inner { clients, aws, location, config, gates, budget, metrics, read_only: false.into() };
+        let hedging = super::Hedging::new(config.hedge_percent);
+        let inner = Inner { clients, aws, location, config, gates, budget, hedging, metrics, read_only: false.into() };
         Ok(Self { inner: Arc::new(inner), hidden: Arc::default() })
     }
 

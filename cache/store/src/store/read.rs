@@ -41,17 +41,16 @@ impl Store {
         }
         let range = start..start.checked_add(bytes).ok_or_else(|| too_long(key))?;
         let task = Task { operation: "read", subject: key, class, bytes };
-        let parts = self
-            .run(task, || async {
-                let options = GetOptions { range: Some(GetRange::Bounded(range.clone())), ..GetOptions::default() };
-                let got = self.get(&task, &path, options).await?;
-                if got.range != range {
-                    let detail = format!("asked for {range:?} of an object of {} bytes", got.meta.size);
-                    return Err(Error::new(Kind::Damaged, task.operation, key, detail));
-                }
-                take(&task, got, lengths).await
-            })
-            .await?;
+        let request = || async {
+            let options = GetOptions { range: Some(GetRange::Bounded(range.clone())), ..GetOptions::default() };
+            let got = self.get(&task, &path, options).await?;
+            if got.range != range {
+                let detail = format!("asked for {range:?} of an object of {} bytes", got.meta.size);
+                return Err(Error::new(Kind::Damaged, task.operation, key, detail));
+            }
+            take(&task, got, lengths).await
+        };
+        let parts = self.run(task, || self.hedged(&task, request)).await?;
         self.inner.metrics.bytes_read(bytes);
         Ok(parts)
     }

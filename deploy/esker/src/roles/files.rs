@@ -50,6 +50,7 @@ const OF_METADATA: &[Idle] = &[
     ("metadata.objects.store.foreground-requests", "`background-requests` counts"),
     ("metadata.objects.store.replay-requests", "`background-requests` counts"),
     ("metadata.objects.store.offload-requests", "`background-requests` counts"),
+    ("metadata.objects.store.hedge-percent", "only reads for consumers are hedged"),
 ];
 
 /// All sequential readers use the other pool.
