@@ -69,8 +69,11 @@ pub struct KafkaConfig {
     pub fetch_total: ByteCount,
     /// Longest wait of a fetch for data. Clients ask for half a second.
     pub fetch_wait_max: Interval,
-    /// Replays from bookies that are kept open between fetches, each with up to twice `read.ahead-bytes`. Others look their
-    /// place up anew at each fetch.
+    /// Memory for incremental fetch sessions, about 400 bytes a partition. One session may take a quarter of it. A client that gets no
+    /// session sends full fetch requests. 0 disables sessions.
+    pub fetch_sessions_total: ByteCount,
+    /// Partitions, over all connections, that keep their read position on bookies or in the bucket between fetches. Others look it up
+    /// again for each read. `objects.cache.scan.read-ahead-total` limits the memory for their records.
     pub replays: u32,
 }
 
@@ -100,7 +103,8 @@ impl Default for KafkaConfig {
             fetch_bytes_max: ByteCount::mib(55),
             fetch_total: ByteCount::mib(256),
             fetch_wait_max: Interval::secs(30),
-            replays: 64,
+            fetch_sessions_total: ByteCount::mib(128),
+            replays: 16_384,
         }
     }
 }

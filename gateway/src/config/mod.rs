@@ -59,6 +59,7 @@ pub struct Config {
     /// Tasks that own partitions; each partition belongs to one. 0 = one per core, which is what fits.
     pub shards: u32,
     /// Recent entries of all partitions kept for readers. Should hold the seconds by which tailing readers lag.
+    /// If not set: 1/16 of the machine's or container's memory, from 32MiB to 256MiB.
     #[schemars(extend("rank" = "operator"))]
     pub tail_cache: ByteCount,
     /// How appends are bounded and timed.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use esker_cache::{For, Reader, Scan, Start};
-use esker_metadata_core::{ObjectPlace, RootPlace};
+use esker_metadata_core::{ClosedSegment, ObjectPlace, RootPlace};
 use esker_types::error::ErrorInfo;
 use esker_types::transactions::Aborted;
 use esker_types::{ErrorCode, Offset, PartitionId, SegmentId};
@@ -12,6 +12,9 @@ use super::ReadError;
 use super::ReadPath;
 use super::cold::readable;
 use crate::storage::tail::CachedEntry;
+
+/// Segments that are looked up at once, so that the scan can read ahead across many small ones.
+const FEED_MAX: usize = 32;
 
 /// A run of segments that are read one behind the other.
 pub(super) struct BucketCursor {
@@ -112,29 +115,36 @@ impl BucketCursor {
         }
     }
 
-    /// Reading ahead goes on over the end of a segment. What can't be told now is asked for when it is needed.
+    /// Feeds the segments that follow without a gap. If the lookup fails, the read repeats it when it gets there.
     async fn feed_next(&mut self, partition: PartitionId) {
         let at = self.fed_to;
-        let (row, root) = self.path.cluster.view.read(|state| {
-            let row = state.chain(partition).find(|row| row.end_offset > at).filter(|row| row.base_offset <= at);
-            let root = state.partition(partition).and_then(|record| record.root.clone());
-            let kept = state.partition(partition).map_or(0, |record| record.copies_from);
-            (row.filter(|row| row.segment.n < kept).cloned(), root)
+        let (record, rows) = self.path.cluster.view.read(|state| {
+            let rows = state.chain(partition).filter(|row| row.end_offset > at).take(FEED_MAX);
+            (state.partition(partition).cloned(), rows.cloned().collect::<Vec<_>>())
         });
-        match (row, root) {
-            (Some(row), _) => {
-                if let Some(place) = row.object.clone() {
-                    self.feed(row.segment, place, row.end_offset);
-                }
+        let Some(record) = record else { return };
+        let rows_begin = rows.first().map_or(Offset::MAX, |row| row.base_offset);
+        let mut following = Vec::new();
+        if at >= rows_begin {
+            let stored =
+                |row: &Arc<ClosedSegment>| Some((row.segment, row.object.clone()?, row.base_offset..row.end_offset));
+            following.extend(rows.iter().map_while(stored));
+        } else if let Some((root, reader)) =
+            record.root.as_ref().filter(|root| at < root.end_offset).zip(self.reader().ok())
+        {
+            match reader.segments(root, at, rows_begin.min(root.end_offset), FEED_MAX, For::Scan).await {
+                Ok(entries) => following.extend(entries.into_iter().map(|entry| {
+                    (SegmentId { partition, n: entry.n }, entry.place, entry.base_offset..entry.end_offset)
+                })),
+                Err(error) => tracing::debug!(%partition, %error, "not reading ahead"),
             }
-            (None, Some(root)) if at < root.end_offset => {
-                let on_bookies =
-                    self.path.cluster.view.read(|state| state.chain(partition).any(|row| row.base_offset <= at));
-                if !on_bookies && let Err(error) = self.feed_from(partition, &root, at).await {
-                    tracing::debug!(%partition, reason = error.message, "not reading ahead");
-                }
+        }
+        for (segment, place, offsets) in following {
+            let is_lost = record.lost.iter().any(|lost| lost.from < offsets.end && self.fed_to < lost.to);
+            if is_lost || offsets.start > self.fed_to {
+                return;
             }
-            _ => {}
+            self.feed(segment, place, offsets.end);
         }
     }
 }

@@ -2,14 +2,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use esker_bookie_client::{ReadFailure, ReadRange};
-use esker_cache::For;
+use esker_cache::{For, Reservation};
 use esker_gateway_core::partition::{Location, SegmentPlace, locate_closed};
 use esker_metadata_core::{ClosedSegment, RootPlace};
 use esker_types::entry::ENTRY_HEADER_LEN;
 use esker_types::error::ErrorInfo;
 use esker_types::{EntryHeader, EntryId, EntryKind, ErrorCode, Offset};
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::ReadPath;
 use super::bucket::BucketCursor;
@@ -26,6 +26,8 @@ pub struct ColdReader {
     bucket: Option<BucketCursor>,
     /// Of what was read last.
     source: Source,
+    /// A further limit on one read from bookies, beside `read.ahead-bytes`.
+    pub(super) bookie_bytes_max: usize,
 }
 
 /// Where reading goes on.
@@ -34,15 +36,13 @@ struct Cursor {
     next: EntryId,
     /// Offset that `next` begins at or before.
     offset: Offset,
-    ahead: Option<JoinHandle<Result<Vec<Bytes>, ReadFailure>>>,
+    ahead: Option<Ahead>,
 }
 
-impl Drop for Cursor {
-    fn drop(&mut self) {
-        if let Some(ahead) = &self.ahead {
-            ahead.abort();
-        }
-    }
+/// The next read from bookies. Dropping it cancels the read.
+struct Ahead {
+    task: AbortOnDropHandle<Result<Vec<Bytes>, ReadFailure>>,
+    _reserved: Reservation,
 }
 
 /// Closed segments with more entries than this are searched by halves before they are read.
@@ -50,7 +50,7 @@ const SCAN_MAX: u64 = 2;
 
 impl ColdReader {
     pub fn new(path: Arc<ReadPath>, handle: Arc<Handle>) -> Self {
-        Self { path, handle, cursor: None, bucket: None, source: Source::Bookies }
+        Self { path, handle, cursor: None, bucket: None, source: Source::Bookies, bookie_bytes_max: usize::MAX }
     }
 
     /// Where what was read last came from.
@@ -232,7 +232,7 @@ impl ColdReader {
     async fn fetch(&self, cursor: &mut Cursor) -> Result<Vec<Bytes>, ReadError> {
         self.path.metrics.bookie_reads.inc();
         let read = match cursor.ahead.take() {
-            Some(ahead) => match ahead.await {
+            Some(mut ahead) => match (&mut ahead.task).await {
                 Ok(read) => read,
                 Err(_) => Err(ReadFailure::Failed {
                     segment: cursor.place.stored,
@@ -251,7 +251,11 @@ impl ColdReader {
     fn read_ahead(&self, cursor: &mut Cursor) {
         if cursor.next < cursor.place.entries {
             let (bookies, copies, range) = (self.path.storage.bookies.clone(), self.copies(cursor), self.range(cursor));
-            cursor.ahead = Some(tokio::spawn(async move { bookies.read(&copies, range).await }));
+            let Some(_reserved) = self.path.storage.read_ahead.reserve_speculative(range.bytes_max as usize) else {
+                return;
+            };
+            let task = AbortOnDropHandle::new(tokio::spawn(async move { bookies.read(&copies, range).await }));
+            cursor.ahead = Some(Ahead { task, _reserved });
         }
     }
 
@@ -266,7 +270,8 @@ impl ColdReader {
     }
 
     fn range(&self, cursor: &Cursor) -> ReadRange {
-        let bytes_max = u32::try_from(self.path.config.read.ahead_bytes.0).unwrap_or(u32::MAX);
+        let bytes_max = self.path.config.read.ahead_bytes.as_usize().min(self.bookie_bytes_max);
+        let bytes_max = u32::try_from(bytes_max).unwrap_or(u32::MAX);
         ReadRange { segment: cursor.place.stored, from: cursor.next, to: cursor.place.entries, bytes_max }
     }
 

@@ -13,6 +13,7 @@ mod next_record;
 pub mod owners;
 mod partition;
 mod position;
+mod scheduler;
 mod time;
 
 pub use aborted::{aborted_in, aborted_of, closed_end, decided_end};
@@ -24,6 +25,7 @@ pub use index::{index_of, lookup};
 pub use next_record::next_record;
 pub use partition::{PartitionReader, skip_gap};
 pub use position::{Found, find_position, out_of_range, outside};
+pub use scheduler::{Ready, Replays, Scheduler};
 pub use time::{at_max_timestamp, first_at_time};
 
 use std::sync::Arc;

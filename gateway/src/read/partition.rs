@@ -17,12 +17,24 @@ pub struct PartitionReader {
     /// None while the tail cache has had everything.
     cold: Option<Box<ColdReader>>,
     source: Source,
+    /// None: `read.ahead-bytes`.
+    bookie_bytes_max: Option<usize>,
 }
 
 impl PartitionReader {
     /// Where the last read looked.
     pub fn source(&self) -> Source {
         self.source
+    }
+
+    /// Makes later reads from bookies smaller than `read.ahead-bytes`.
+    pub fn limit_bookie_reads(&mut self, bytes_max: usize) {
+        self.bookie_bytes_max = Some(bytes_max);
+    }
+
+    /// Frees what was read ahead. The next read looks up its position again.
+    pub fn release(&mut self) {
+        self.cold = None;
     }
 
     /// What lies at the beginning of `span`, which ends at the high watermark or before. The tail cache gives about `bytes_max`
@@ -42,6 +54,7 @@ impl PartitionReader {
             return Ok(Chunk::Entries(entries));
         }
         let cold = self.cold.get_or_insert_with(|| Box::new(ColdReader::new(path.clone(), handle.clone())));
+        cold.bookie_bytes_max = self.bookie_bytes_max.unwrap_or(usize::MAX);
         let chunk = cold.read(span.start).await;
         self.source = cold.source();
         match chunk {

@@ -34,7 +34,7 @@ pub fn register(gateway: &Arc<Gateway>, registry: &mut Registry) {
 }
 
 /// Bytes by part. Metadata and partitions grow with what is live, never with the age of a log; the others have a budget.
-fn parts(gateway: &Gateway) -> [(&'static str, usize); 6] {
+fn parts(gateway: &Gateway) -> [(&'static str, usize); 7] {
     let metadata = gateway.cluster.view.read(esker_metadata_core::State::accounted_bytes);
     let partitions = gateway.storage.handles.all().iter().map(|handle| handle.state_bytes()).sum();
     let appends =
@@ -45,6 +45,7 @@ fn parts(gateway: &Gateway) -> [(&'static str, usize); 6] {
         ("partitions", partitions),
         ("appends", appends),
         ("tail-cache", gateway.storage.tail.used()),
+        ("read-ahead", gateway.storage.read_ahead.used()),
         ("block-cache", blocks),
         ("page-cache", index),
     ]
@@ -58,7 +59,7 @@ impl Collector for Memory {
             family.get_or_create(&Part { part }).set(i64::try_from(bytes).unwrap_or(i64::MAX));
         }
         let help = "Memory in use: metadata (rows of the local copy), partitions (state of those owned), appends (batches \
-                    under way), tail-cache, block-cache (of objects), page-cache (manifest pages and footers)";
+                    under way), tail-cache, read-ahead, block-cache (of objects), page-cache (manifest pages and footers)";
         let metric = encoder.encode_descriptor("accounted_bytes", help, None, family.metric_type())?;
         family.encode(metric)
     }

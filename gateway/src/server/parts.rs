@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use esker_bookie_client::{BookieClient, ClientConfig};
+use esker_cache::Budget;
 use esker_gateway_core::partition;
 use esker_metadata_client::{Board, MetadataStore, View};
 use esker_net::{Network, Pool};
@@ -126,10 +127,12 @@ impl Parts {
         let config = Arc::new(config);
         let admission = Arc::new(Admission::new(&config.append));
         let security = Arc::new(Security::new(config.clone(), view.clone(), store.clone(), metrics.clone()));
+        let own_budget = || Budget::new(config.objects.cache.scan.read_ahead_total.as_usize());
         let storage = Arc::new(Storage {
             handles: handles.clone(),
             tail,
             bookies,
+            read_ahead: bucket.as_ref().map_or_else(own_budget, Bucket::read_ahead),
             bucket,
             replay_threads,
             offload_threads: Bulk::for_offload(),

@@ -9,6 +9,7 @@ pub mod tail;
 use std::sync::Arc;
 
 use esker_bookie_client::BookieClient;
+use esker_cache::Budget;
 use esker_threads::Bulk;
 
 use self::bucket::Bucket;
@@ -23,6 +24,8 @@ pub struct Storage {
     pub bookies: BookieClient,
     /// None: no bucket is configured.
     pub bucket: Option<Bucket>,
+    /// `objects.cache.scan.read-ahead-total`: for all reads from bookies and the bucket that are ahead of their consumer.
+    pub read_ahead: Budget,
     pub replay_threads: Arc<Bulk>,
     /// These outlive the offload task, so that uploads which it abandons at shutdown are still aborted.
     pub offload_threads: Arc<Bulk>,

@@ -38,6 +38,7 @@ pub struct Metrics {
     pub kafka_inflight_bytes: Gauge,
     pub kafka_decoded_bytes: Gauge,
     pub kafka_fetch_bytes: Gauge,
+    pub kafka_fetch_session_bytes: Gauge,
     pub kafka_sent_near: Counter,
     pub kafka_near_bytes: Counter,
     pub appended_bytes: Counter,
@@ -104,6 +105,7 @@ impl Metrics {
             kafka_inflight_bytes "kafka_inflight_bytes" "Bytes of Kafka requests above 64 KiB that are not answered yet (bound: kafka.total-inflight)";
             kafka_decoded_bytes "kafka_decoded_bytes" "Memory that decoded Kafka requests take until they are answered (bound: kafka.total-decoded)";
             kafka_fetch_bytes "kafka_fetch_bytes" "Record bytes in answers to fetches that are not sent yet (bound: kafka.fetch-total)";
+            kafka_fetch_session_bytes "kafka_fetch_session_bytes" "Memory of incremental fetch sessions (limit: kafka.fetch-sessions-total)";
             kafka_sent_near "kafka_sent_near" "Partitions of fetches whose client was sent to a gateway in its zone";
             kafka_near_bytes "kafka_near_bytes" "Record bytes of other gateways' partitions served to Kafka clients in this gateway's zone";
             appended_bytes "appended_bytes" "Bytes of record batches acknowledged by an ack quorum";
@@ -187,6 +189,7 @@ impl Metrics {
             kafka_inflight_bytes: Gauge::default(),
             kafka_decoded_bytes: Gauge::default(),
             kafka_fetch_bytes: Gauge::default(),
+            kafka_fetch_session_bytes: Gauge::default(),
             kafka_sent_near: Counter::default(),
             kafka_near_bytes: Counter::default(),
             appended_bytes: Counter::default(),

@@ -37,6 +37,8 @@ pub struct Bookie {
     cancel: CancellationToken,
     task: tokio::task::JoinHandle<()>,
     held: watch::Sender<bool>,
+    /// Each read that is held has a receiver.
+    reads_held: watch::Sender<bool>,
 }
 
 impl Disk {
@@ -48,9 +50,10 @@ impl Disk {
         let (cancel, held) = (CancellationToken::new(), watch::Sender::new(false));
         let address = Address::InProcess(format!("bookie-{}", self.member.bookie));
         let listener = network.listen(&address).await.expect("free name");
-        let front = Arc::new(Front { disk: self.clone(), held: held.subscribe() });
+        let reads_held = watch::Sender::new(false);
+        let front = Arc::new(Front { disk: self.clone(), held: held.subscribe(), reads_held: reads_held.clone() });
         let task = tokio::spawn(serve(listener, front, cancel.clone()));
-        Bookie { cancel, task, held }
+        Bookie { cancel, task, held, reads_held }
     }
 
     /// What it holds of a partition changes places with `other`: with nothing it is lost, and comes back with the same call.
@@ -151,11 +154,22 @@ impl Bookie {
     pub fn hold(&self, held: bool) {
         self.held.send_replace(held);
     }
+
+    /// While held, READs get no response.
+    pub fn hold_reads(&self, held: bool) {
+        self.reads_held.send_replace(held);
+    }
+
+    /// The READs that wait now.
+    pub fn reads_held(&self) -> usize {
+        self.reads_held.receiver_count()
+    }
 }
 
 struct Front {
     disk: Disk,
     held: watch::Receiver<bool>,
+    reads_held: watch::Sender<bool>,
 }
 
 impl Service for Front {
@@ -180,6 +194,7 @@ impl Service for Front {
                     Some(frame.answer(&FenceResponse { results }.to_message()))
                 }
                 opcode::bookie::READ => {
+                    self.reads_held.subscribe().wait_for(|held| !held).await.ok()?;
                     let read = Read::from_frame(&frame).expect("gateways send whole reads");
                     Some(self.disk.read(&read).to_frame(&frame))
                 }

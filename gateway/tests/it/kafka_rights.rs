@@ -12,14 +12,14 @@ use crate::kafka_login::{is_closed, log_in, user, world};
 use crate::world::{World, within};
 
 /// Kafka's numbers.
-const TOPIC: i8 = 2;
+pub const TOPIC: i8 = 2;
 const GROUP: i8 = 3;
-const READ: i8 = 3;
+pub const READ: i8 = 3;
 const WRITE: i8 = 4;
 const ALLOW: i8 = 3;
 const ANY: i8 = 1;
 
-fn rule(resource_type: i8, name: &str, operation: i8) -> create_acls::Creation {
+pub fn rule(resource_type: i8, name: &str, operation: i8) -> create_acls::Creation {
     create_acls::Creation {
         resource_type,
         resource_name: name.to_owned(),
@@ -31,7 +31,7 @@ fn rule(resource_type: i8, name: &str, operation: i8) -> create_acls::Creation {
     }
 }
 
-async fn allow(admin: &mut Kafka, rules: Vec<create_acls::Creation>) -> Vec<i16> {
+pub async fn allow(admin: &mut Kafka, rules: Vec<create_acls::Creation>) -> Vec<i16> {
     match admin.ask(3, Request::CreateAcls(create_acls::Request { creations: rules })).await {
         Response::CreateAcls(answer) => answer.results.iter().map(|result| result.error_code).collect(),
         _ => panic!("another answer"),
@@ -39,7 +39,7 @@ async fn allow(admin: &mut Kafka, rules: Vec<create_acls::Creation>) -> Vec<i16>
 }
 
 /// Takes back all rules on resources of this name. Gives how many there were.
-async fn take_back(admin: &mut Kafka, name: &str) -> usize {
+pub async fn take_back(admin: &mut Kafka, name: &str) -> usize {
     let filter = delete_acls::Filter {
         resource_type_filter: ANY,
         resource_name_filter: Some(name.to_owned()),
@@ -56,7 +56,7 @@ async fn take_back(admin: &mut Kafka, name: &str) -> usize {
 }
 
 /// With an admin, who is in, and a user who may nothing.
-async fn two_users() -> (World, Kafka, Kafka) {
+pub async fn two_users() -> (World, Kafka, Kafka) {
     let world = world().await;
     let admin = AlterUser { admin: Some(true), ..user("root", "a secret") };
     world.store.apply(vec![admin.into(), user("ann", "hers").into()]).results.into_iter().for_each(|result| {

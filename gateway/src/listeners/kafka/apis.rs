@@ -3,7 +3,7 @@
 use esker_kafka::{Api, Request, Response, api_versions, code};
 
 use super::connection::Counted;
-use super::replay::Replays;
+use super::fetch::Fetcher;
 use super::session::{Call, Session};
 use super::{
     alter_configs, cluster, configs, epochs, fetch, groups, log_dirs, login, metadata, near, offsets, partitions,
@@ -84,7 +84,7 @@ pub fn serves(api: Api, transactions: bool) -> bool {
 /// Answers a request that is neither Produce nor refused by [`serves`]. The room belongs to the answer until it is sent.
 pub async fn answer(
     session: &Session,
-    replays: &mut Replays,
+    fetcher: &mut Fetcher,
     call: &Call,
     request: Request,
 ) -> (Response, Option<Counted>) {
@@ -96,7 +96,7 @@ pub async fn answer(
             if call.version < near::FETCH_VERSION_MIN {
                 r.rack_id.clear();
             }
-            let (response, room) = fetch::answer(session, &call.client_id, replays, r).await;
+            let (response, room) = fetch::answer(session, call, fetcher, r).await;
             return (Response::Fetch(response), room);
         }
         Request::ApiVersions(r) => Response::ApiVersions(versions(session.gateway(), &r, call.version)),

@@ -15,11 +15,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::apis;
 use super::backlog::{Admission, Backlog};
+use super::fetch::Fetcher;
 use super::frames::{FrameError, FrameReader, Patience};
 use super::listener::KafkaDoor;
 use super::login;
 use super::produce;
-use super::replay::Replays;
 use super::send::send;
 use super::session::{Call, Session};
 use super::spread::{SPREAD_MAX, spread};
@@ -256,7 +256,7 @@ fn decode(bytes: Bytes, transactions: bool) -> Result<Decoded, Fault> {
 
 async fn answer_requests<W: AsyncWrite + Unpin>(session: &Session, mut inbox: mpsc::Receiver<Owed>, mut stream: W) {
     let patience = session.gateway().config.kafka.write_timeout.0;
-    let mut replays = Replays::default();
+    let mut fetcher = Fetcher::new(session);
     while let Some(Owed { correlation_id, call, work, _room, _admission }) = inbox.recv().await {
         let version = call.version;
         let (response, version, room) = match work {
@@ -268,7 +268,7 @@ async fn answer_requests<W: AsyncWrite + Unpin>(session: &Session, mut inbox: mp
                 produce::Finished::Failed => return,
             },
             Work::Request(request) => {
-                let answering = apis::answer(session, &mut replays, &call, request);
+                let answering = apis::answer(session, &mut fetcher, &call, request);
                 let (mut response, room) = charged(session, &call, answering).await;
                 if let Response::Fetch(fetched) = &mut response {
                     let partitions = fetched.responses.iter().flat_map(|topic| &topic.partitions);

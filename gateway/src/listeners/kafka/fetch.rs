@@ -1,4 +1,7 @@
 //! Fetch: what is there up to the limits (KIP-74), or a wait for it.
+//!
+//! A fetch sends only records that are in memory. The read scheduler loads the others concurrently, and a later pass or a later fetch
+//! finds them. A partition that is read from bookies or the bucket therefore never delays another.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -18,13 +21,13 @@ use tokio::time::Instant;
 use super::brokers::{self, Broker, broker_id};
 use super::connection::{Counted, deadline};
 use super::errors;
+use super::fetch_session::FetchSessions;
 use super::near;
 use super::offsets_topic;
 use super::partitions;
-use super::replay::Replays;
-use super::session::Session;
+use super::session::{Call, Session};
 use crate::coordinators::transactions::Transactions;
-use crate::read::{aborted_in, cut, gap_before, outside};
+use crate::read::{Ready, Replays, Source, aborted_in, cut, gap_before, outside};
 use crate::security::auth::Resource;
 use crate::storage::partition::{Handle, News};
 use crate::telemetry::usage::{Amount, Door, Tier};
@@ -33,6 +36,24 @@ use crate::telemetry::usage::{Amount, Door, Tier};
 const COMMITTED: i8 = 1;
 /// Least share of the room for fetches that is asked for; without even that, an answer holds one batch.
 const SHARE_MIN: usize = 64 << 10;
+
+/// From this version on topics are named by id.
+const TOPIC_ID_VERSION: i16 = 13;
+
+/// What a connection keeps between its fetches.
+pub struct Fetcher {
+    replays: Replays,
+    /// The partitions for which the client was sent to a gateway in its zone.
+    sent: near::Sent,
+    sessions: FetchSessions,
+}
+
+impl Fetcher {
+    pub fn new(session: &Session) -> Self {
+        let replays = Replays::new(session.door.scheduler.clone(), session.number);
+        Self { replays, sent: near::Sent::default(), sessions: FetchSessions::default() }
+    }
+}
 
 /// One partition of a request.
 struct Asked {
@@ -56,6 +77,8 @@ struct Taken {
     len: usize,
     count: u64,
     tier: Tier,
+    /// The offset after the records, if they come from the read scheduler.
+    replayed_to: Option<Offset>,
     /// Transactions that were taken back there.
     aborted: Vec<Aborted>,
     news: Option<News>,
@@ -67,58 +90,84 @@ struct Taken {
 /// Where the limits of a request stand.
 struct Budget {
     left: usize,
+    /// The part of `left` that records from bookies and the bucket may take.
+    replay_left: usize,
     taken: usize,
     /// More can be read now than was taken: of a partition's limit, or because one read gives only so much.
     more: bool,
+    /// The records of a partition are not in memory yet.
+    loading: bool,
     /// The client is too far over its quota to get any records.
     throttled: bool,
 }
 
 pub async fn answer(
     session: &Session,
-    client: &str,
-    replays: &mut Replays,
-    request: fetch::Request,
+    call: &Call,
+    fetcher: &mut Fetcher,
+    mut request: fetch::Request,
 ) -> (fetch::Response, Option<Counted>) {
-    // With epoch 0 or -1 the request is whole by itself, and ends whatever session it names.
-    if request.session_id != 0 && request.session_epoch > 0 {
-        // We make no sessions, so that this is one of another broker or of a former life.
-        let error_code = code::FETCH_SESSION_ID_NOT_FOUND;
+    if let Err(error_code) = fetcher.sessions.expand(session, call.version >= TOPIC_ID_VERSION, &mut request) {
         return (fetch::Response { error_code, ..Default::default() }, None);
     }
+    let (mut response, room) = gather(session, &call.client_id, fetcher, &mut request).await;
+    fetcher.sessions.reduce(&request, &mut response);
+    (response, room)
+}
+
+/// The full response. Takes the topics out of the request.
+async fn gather(
+    session: &Session,
+    client: &str,
+    fetcher: &mut Fetcher,
+    request: &mut fetch::Request,
+) -> (fetch::Response, Option<Counted>) {
     let config = &session.gateway().config.kafka;
     let until = deadline(StdInstant::now(), request.max_wait_ms, config.fetch_wait_max.0);
+    // In Kafka a fetch that does not wait still returns stored records. Here it waits for them while it has nothing else to send.
+    let loads_until = if request.max_wait_ms > 0 { until } else { until + config.fetch_wait_max.0 };
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(config.fetch_bytes_max.as_usize());
     let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0);
     let committed = request.isolation_level == COMMITTED && Transactions::are_served(session.gateway());
     let rack = request.rack_id.as_str();
     let mut rights = session.gateway().security.rights.subscribe();
-    let (topics, mut asked) = resolve(session, (rack, committed), request.topics).await;
+    let (topics, mut asked) = resolve(session, (rack, committed), std::mem::take(&mut request.topics)).await;
     loop {
         let quota = session.fetch_bytes_max(client);
         let wanted = wanted(&asked, bytes_max.min(quota.unwrap_or(0)), committed);
         let mut room = take_room(session, wanted);
-        let share = room.as_ref().map_or(0, Counted::bytes);
-        let mut budget = Budget { left: share, taken: 0, more: false, throttled: quota.is_none() };
+        let left = room.as_ref().map_or(0, Counted::bytes);
+        let replay_left = left - wanted_live(&asked, &fetcher.replays).min(left / 2);
+        let mut budget =
+            Budget { left, replay_left, taken: 0, more: false, loading: false, throttled: quota.is_none() };
         let mut taken = Vec::with_capacity(asked.len());
         for partition in &mut asked {
-            taken.push(take(session, replays, (rack, committed), partition, &mut budget).await);
+            taken.push(take(session, fetcher, (rack, committed), partition, &mut budget).await);
         }
         let urgent = taken.iter().any(|taken| taken.error.is_some() || taken.elsewhere.is_some());
-        // A wait brings nothing but what is new, and none of what lies there already: the next fetch does.
-        let enough = budget.taken >= bytes_min || (budget.taken > 0 && budget.more);
+        let awaits_load = budget.loading && budget.taken == 0;
+        // Records that exist but are not in this response count towards `min_bytes`: the next fetch gets them.
+        let enough = (budget.taken >= bytes_min && !awaits_load) || (budget.taken > 0 && budget.more);
+        let until = if awaits_load { loads_until } else { until };
         if enough || urgent || budget.throttled || Instant::now() >= until || asked.is_empty() {
             if let Some(room) = &mut room {
                 room.shrink(budget.taken);
             }
+            let replayed = asked.iter().zip(&taken).filter_map(|(asked, taken)| asked.partition.zip(taken.replayed_to));
+            replayed.for_each(|(partition, offset)| fetcher.replays.advance(partition, offset));
+            fetcher.replays.schedule(bytes_max);
             session.gateway().telemetry.metrics.read_bytes.inc_by(budget.taken as u64);
             count(session, (client, rack), &asked, &taken);
             return (respond(session, topics, asked, taken, committed), room.filter(|_| budget.taken > 0));
         }
         drop((taken, room));
+        fetcher.replays.schedule(bytes_max);
+        // Cancel-safe: all three only wait.
         tokio::select! {
-            () = wait(&mut asked, until) => {}
+            biased;
             _ = rights.changed() => judge_again(session, &topics, &mut asked),
+            () = wait(&mut asked, until) => {}
+            () = fetcher.replays.loaded() => {}
         }
     }
 }
@@ -132,6 +181,10 @@ fn count(session: &Session, (client, rack): (&str, &str), asked: &[Asked], taken
         let Ok(following) = &asked.state else { continue };
         let amount = Amount::new(taken.len, taken.count);
         let counters = following.handle.counters(usage);
+        following.handle.passed.given(taken.len);
+        if following.handle.closed_only {
+            session.gateway().telemetry.metrics.kafka_near_bytes.inc_by(taken.len as u64);
+        }
         counters.given(Door::Kafka, amount);
         counters.found_in(taken.tier, amount);
         if is_afar {
@@ -214,6 +267,20 @@ fn wanted(asked: &[Asked], bytes_max: usize, committed: bool) -> (bool, usize) {
     (most > 0, most.min(bytes_max))
 }
 
+/// The bytes to keep free for partitions in the tail cache, so that a replay earlier in the request does not crowd them out.
+fn wanted_live(asked: &[Asked], replays: &Replays) -> usize {
+    if replays.is_empty() {
+        return 0;
+    }
+    let is_live = |asked: &&Asked| {
+        let Ok(Following { handle, .. }) = &asked.state else { return false };
+        replays.tail(handle, handle.news(), asked.request.fetch_offset, 0).is_some()
+    };
+    let limits =
+        asked.iter().filter(is_live).map(|asked| usize::try_from(asked.request.partition_max_bytes).unwrap_or(0));
+    limits.fold(0, usize::saturating_add)
+}
+
 /// Room for record bytes, less than wanted when it is short. Never waited for: whoever holds it may be slow to read.
 fn take_room(session: &Session, (any, wanted): (bool, usize)) -> Option<Counted> {
     if !any {
@@ -240,7 +307,7 @@ fn end(news: &News, committed: bool) -> Offset {
 
 async fn take(
     session: &Session,
-    replays: &mut Replays,
+    fetcher: &mut Fetcher,
     (rack, committed): (&str, bool),
     asked: &mut Asked,
     budget: &mut Budget,
@@ -253,13 +320,13 @@ async fn take(
     let checked = check(session, &following.handle, news, &asked.request).await;
     if checked.is_ok() && !following.handle.closed_only {
         let (partition, offset) = (following.handle.id, asked.request.fetch_offset);
-        let elsewhere = near::elsewhere(session, &mut replays.sent, rack, partition, offset);
+        let elsewhere = near::elsewhere(session, &mut fetcher.sent, rack, partition, offset);
         if elsewhere.is_some() {
             return Taken { news: Some(news), elsewhere, ..Taken::default() };
         }
     }
     let read = match checked {
-        Ok(()) => read(session, replays, following, (news, committed), &asked.request, budget).await,
+        Ok(()) => read(session, &mut fetcher.replays, following, (news, committed), &asked.request, budget).await,
         Err(error) => Err(error),
     };
     match read {
@@ -304,40 +371,47 @@ async fn read(
     let at_least_one = budget.taken == 0 && !budget.throttled;
     let limit = usize::try_from(request.partition_max_bytes).unwrap_or(0).min(budget.left);
     let end = end(&news, committed);
-    if offset >= end || (limit == 0 && !at_least_one) {
-        budget.more |= offset < end;
+    if offset >= end || budget.throttled {
         return Ok(Taken::default());
     }
-    let mut span = offset..news.high_watermark;
-    let (mut entries, source) = replays.read(session, handle, &mut span, limit).await?;
+    // Also if the response is full: the load then runs while the client processes this one.
+    let Some(ready) = replays.lookup(handle, (news, committed), offset, limit)? else {
+        (budget.loading, budget.more) = (true, true);
+        return Ok(Taken::default());
+    };
+    let Ready { mut start, end: ready_end, mut entries, aborted, source } = ready;
     // Only the leader knows whether records follow a gap at the end of the closed segments.
-    if handle.closed_only && (entries.is_empty() || span.start >= end) {
+    if handle.closed_only && (entries.is_empty() || start >= end) {
         return Err(near::back(offset, news));
     }
-    if span.start >= end {
-        (entries, span.start) = (vec![gap_before(end)], end - 1);
+    if start >= end {
+        (entries, start) = (vec![gap_before(end)], end - 1);
     }
-    let cut = cut(&entries, span.start..end, limit, at_least_one)?;
+    let is_replay = source != Source::Tail;
+    let limit = if is_replay { limit.min(budget.replay_left) } else { limit };
+    let cut = cut(&entries, start..end.min(ready_end), limit, at_least_one)?;
     let cut = if *holds_offsets { offsets_topic::translate(cut, limit, at_least_one)? } else { cut };
-    let aborted = match committed && cut.len > 0 && news.has_aborted {
-        true => aborted_in(&gateway.read, handle, &entries, (span.start, cut.next)).await?,
-        false => Vec::new(),
+    let replayed_to = (cut.len > 0 && aborted.is_some()).then_some(cut.next);
+    let aborted = match aborted {
+        _ if !committed || cut.len == 0 || !news.has_aborted => Vec::new(),
+        Some(all) => {
+            all.iter().filter(|aborted| aborted.marker >= start && aborted.first < cut.next).copied().collect()
+        }
+        None => aborted_in(&gateway.read, handle, &entries, (start, cut.next)).await?,
     };
-    if handle.closed_only {
-        gateway.telemetry.metrics.kafka_near_bytes.inc_by(cut.len as u64);
-    }
     // Nothing comes after what is closed: whoever waits for more here has to hear that it is elsewhere.
     budget.more |= handle.closed_only || (!entries.is_empty() && cut.next < end);
-    if cut.len > 0 {
-        handle.passed.given(cut.len);
-    }
     budget.taken += cut.len;
     budget.left = budget.left.saturating_sub(cut.len);
+    if is_replay {
+        budget.replay_left = budget.replay_left.saturating_sub(cut.len);
+    }
     Ok(Taken {
         records: Records(cut.parts),
         len: cut.len,
         count: cut.records,
         tier: source.tier(),
+        replayed_to,
         aborted,
         ..Taken::default()
     })

@@ -22,6 +22,7 @@ use crate::config::principals::{self, Names};
 use crate::coordinators::groups::Groups;
 use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
+use crate::read::Scheduler;
 
 /// After a failure to accept, which comes from the system having no more to give.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -63,8 +64,9 @@ pub struct KafkaDoor {
     pub decoded: Arc<Semaphore>,
     /// `kafka.fetch-total`.
     pub fetches: Arc<Semaphore>,
-    /// `kafka.replays`.
-    pub replays: Arc<Semaphore>,
+    /// `kafka.fetch-sessions-total`.
+    pub fetch_sessions: Arc<Semaphore>,
+    pub scheduler: Arc<Scheduler>,
     open: Arc<Open>,
 }
 
@@ -78,11 +80,14 @@ impl KafkaDoor {
     ) -> Self {
         let config = &gateway.config.kafka;
         let room = |bytes: usize| Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)));
+        let scheduler = Scheduler::new(gateway.read.clone());
+        tasks.spawn(scheduler.clone().run(cancel.clone()));
         Self {
             requests: room(config.total_inflight.as_usize()),
             decoded: room(config.total_decoded.as_usize()),
             fetches: room(config.fetch_total.as_usize()),
-            replays: room(config.replays as usize),
+            fetch_sessions: room(config.fetch_sessions_total.as_usize()),
+            scheduler,
             open: Arc::default(),
             gateway,
             groups,
@@ -105,7 +110,8 @@ impl KafkaDoor {
             requests: self.requests.clone(),
             decoded: self.decoded.clone(),
             fetches: self.fetches.clone(),
-            replays: self.replays.clone(),
+            fetch_sessions: self.fetch_sessions.clone(),
+            scheduler: self.scheduler.clone(),
             open: self.open.clone(),
         }
     }

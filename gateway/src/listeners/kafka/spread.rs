@@ -28,7 +28,8 @@ pub fn spread(request: &Request) -> usize {
     }
 }
 
-fn sum<'a>(topics: impl Iterator<Item = (&'a String, usize)>) -> usize {
+/// The same for topics, each with its number of partitions.
+pub fn sum<'a>(topics: impl Iterator<Item = (&'a String, usize)>) -> usize {
     topics
         .map(|(name, partitions)| (quoted(name) + PARTITION).saturating_mul(partitions))
         .fold(0, usize::saturating_add)

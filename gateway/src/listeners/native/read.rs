@@ -30,6 +30,9 @@ use crate::telemetry::usage::{Amount, Counters, Door};
 /// How long a stream waits for a partition that is being recovered before the client is sent away to try again.
 pub const RECOVERY_WAIT: Duration = Duration::from_secs(5);
 
+/// A consumer that takes nothing for this long returns its read-ahead to the budget.
+const STALL_MAX: Duration = Duration::from_secs(10);
+
 /// One reader.
 struct Reading {
     gateway: Arc<Gateway>,
@@ -300,7 +303,13 @@ impl Reading {
         counters.given(Door::Quic, amount);
         counters.found_in(self.reader.source().tier(), amount);
         self.client.given(Door::Quic, amount);
-        writer.write(&frame).await.map_err(|_| Stop::PeerGone)?;
-        Ok(())
+        let mut write = std::pin::pin!(writer.write(&frame));
+        if self.reader.source() != Source::Tail {
+            match tokio::time::timeout(STALL_MAX, &mut write).await {
+                Ok(written) => return written.map_err(|_| Stop::PeerGone),
+                Err(_) => self.reader.release(),
+            }
+        }
+        write.await.map_err(|_| Stop::PeerGone)
     }
 }

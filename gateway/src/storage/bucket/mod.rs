@@ -4,7 +4,7 @@ mod claim;
 mod entries;
 mod unreadable;
 
-use esker_cache::{Pools, Reader, Store};
+use esker_cache::{Budget, Pools, Reader, Store};
 use esker_types::ClusterId;
 use prometheus_client::registry::Registry;
 
@@ -39,6 +39,11 @@ impl Bucket {
         let pools = Pools::open(&config.cache, &esker_cache::pools::PoolMetrics::register(registry)).await?;
         let reader = Reader::new(store.clone(), pools.clone(), cluster, config.cache.index_memory);
         Ok(Some(Self { store, reader, cluster, findings: Findings::default(), pools }))
+    }
+
+    /// The budget in which scans reserve their read-ahead.
+    pub fn read_ahead(&self) -> Budget {
+        self.pools.scan.read_ahead().clone()
     }
 
     /// Bytes of blocks, and of decoded pages and footers, in memory.

@@ -68,7 +68,7 @@ const ROW_READERS: [(&str, &str); 12] = [
     ("gateway/src/coordinators/groups/topic.rs", "without the first segment it reports that the time is unknown"),
     ("gateway/src/tiering/offload/", "it uploads, folds and verifies rows"),
     ("gateway/src/read/aborted.rs", "it reads producer snapshots from bookies"),
-    ("gateway/src/read/bucket.rs", "read-ahead stops where bookies have the records"),
+    ("gateway/src/read/bucket.rs", "read-ahead takes the rows, or else the manifest"),
     ("gateway/src/read/check.rs", "it verifies the objects of rows in addition to the manifest"),
     ("gateway/src/telemetry/usage/zones.rs", "it needs the bookies of the newest segment"),
 ];

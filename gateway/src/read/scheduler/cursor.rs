@@ -1,0 +1,196 @@
+//! A cursor: one connection's position in one partition, and the chunks that are ready there.
+//!
+//! ```text
+//!    from          chunks             next
+//!     v  (gap)  [ ...... ][ ...... ]   v  [ load ...
+//! ```
+//! Every record in [from, next) is in one of the chunks.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use esker_cache::Reservation;
+use esker_types::Offset;
+use esker_types::transactions::Aborted;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+use super::load::{Chunk, Job, Load};
+use super::{Connection, Scheduler};
+use crate::read::{PartitionReader, ReadError, Source, skip_gap};
+use crate::storage::partition::{Handle, News};
+use crate::storage::tail::CachedEntry;
+
+/// An older error is not reported. The read is repeated instead, because its cause may have been fixed.
+const ERROR_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// What a fetch can send now.
+pub struct Ready {
+    /// The requested offset, moved past any gap.
+    pub start: Offset,
+    /// Nothing from this offset on may be sent from these entries.
+    pub end: Offset,
+    /// Empty: no record follows yet.
+    pub entries: Vec<CachedEntry>,
+    /// The aborted transactions that touch [start, end). None: they have not been looked up.
+    pub aborted: Option<Arc<[Aborted]>>,
+    pub source: Source,
+}
+
+pub(super) struct Cursor {
+    handle: Arc<Handle>,
+    /// As of the last fetch.
+    news: News,
+    committed: bool,
+    pub from: Offset,
+    next: Offset,
+    /// At most two. Each is counted in the gateway's budget and in the connection's.
+    chunks: VecDeque<(Chunk, [Reservation; 2])>,
+    state: State,
+    reader_permit: Option<OwnedSemaphorePermit>,
+    /// The last pass of a fetch that requested the partition.
+    pub requested: u64,
+    /// The last pass that sent records of it; 0 for none.
+    pub served: u64,
+    pub used: Instant,
+}
+
+enum State {
+    Idle(PartitionReader),
+    Loading(Load),
+    /// The last load failed at this time.
+    Failed(ReadError, Instant),
+    /// The last load found nothing at `next`, although the high watermark lies above it.
+    Stalled,
+}
+
+impl Ready {
+    fn nothing(start: Offset) -> Self {
+        Self { start, end: Offset::MAX, entries: Vec::new(), aborted: Some(Arc::default()), source: Source::Bookies }
+    }
+}
+
+impl Cursor {
+    pub fn new(handle: Arc<Handle>, news: News, committed: bool, offset: Offset) -> Self {
+        Self {
+            handle,
+            news,
+            committed,
+            from: offset,
+            next: offset,
+            chunks: VecDeque::new(),
+            state: State::Idle(PartitionReader::default()),
+            reader_permit: None,
+            requested: 0,
+            served: 0,
+            used: Instant::now(),
+        }
+    }
+
+    /// Moves to the offset of a fetch. False: the cursor cannot serve it, because the consumer has seeked or the leader changed.
+    pub fn seek(&mut self, handle: &Arc<Handle>, news: News, committed: bool, offset: Offset) -> bool {
+        self.collect();
+        // A handle for another leader's closed segments is created for each request, and all of them are alike.
+        let is_same = Arc::ptr_eq(&self.handle, handle) || (self.handle.closed_only && handle.closed_only);
+        if !is_same || committed != self.committed || !(self.from..=self.next).contains(&offset) {
+            return false;
+        }
+        (self.handle, self.news, self.from) = (handle.clone(), news, offset);
+        true
+    }
+
+    /// Takes the result of a finished load.
+    fn collect(&mut self) {
+        let State::Loading(load) = &mut self.state else { return };
+        let Some(loaded) = load.finished() else { return };
+        let State::Loading(load) = std::mem::replace(&mut self.state, State::Idle(loaded.reader)) else { return };
+        match loaded.chunk {
+            Ok((chunk, _)) if chunk.end <= self.next => self.state = State::Stalled,
+            Ok((chunk, reserved)) => {
+                let mut held = load.held;
+                held.resize(chunk.bytes());
+                self.next = chunk.end;
+                self.chunks.push_back((chunk, [reserved, held]));
+            }
+            Err(error) => self.state = State::Failed(error, loaded.at),
+        }
+    }
+
+    /// What lies at `from`. None: a load is needed or running.
+    pub fn ready(&mut self) -> Option<Ready> {
+        while let Some((chunk, _)) = self.chunks.front() {
+            let mut start = self.from.max(chunk.start);
+            let entries = &chunk.entries[chunk.entries.partition_point(|entry| entry.end_offset <= start)..];
+            if skip_gap(entries, &mut start) && start < chunk.end {
+                let (entries, aborted) = (entries.to_vec(), Some(chunk.aborted.clone()));
+                return Some(Ready { start, end: chunk.end, entries, aborted, source: chunk.source });
+            }
+            self.chunks.pop_front();
+        }
+        (self.next >= self.end()).then(|| Ready::nothing(self.next))
+    }
+
+    /// The outcome of a load that brought no chunk. The caller then drops the cursor, so the next fetch tries again.
+    pub fn halted(&mut self) -> Option<Result<Ready, ReadError>> {
+        match &self.state {
+            State::Failed(_, at) if at.elapsed() > ERROR_AGE_MAX => {
+                self.state = State::Idle(PartitionReader::default());
+                None
+            }
+            State::Failed(error, _) => Some(Err(error.clone())),
+            State::Stalled => Some(Ok(Ready::nothing(self.next))),
+            State::Idle(_) | State::Loading(_) => None,
+        }
+    }
+
+    /// The records below `offset` were sent. From here on the response accounts for their memory.
+    pub fn advance(&mut self, offset: Offset) {
+        self.from = offset;
+        self.chunks.retain(|(chunk, _)| chunk.end > offset);
+    }
+
+    fn end(&self) -> Offset {
+        if self.committed { self.news.last_stable } else { self.news.high_watermark }
+    }
+
+    /// Whether it has a chunk or is loading one.
+    pub fn is_active(&self) -> bool {
+        !self.chunks.is_empty() || matches!(self.state, State::Loading(_))
+    }
+
+    /// Whether dropping it loses nothing.
+    pub fn is_empty(&self) -> bool {
+        self.chunks.is_empty() && self.reader_permit.is_none() && matches!(self.state, State::Idle(_))
+    }
+
+    /// Whether a load should start. A second chunk is read only for a consumer that has taken records of the first.
+    pub fn is_due(&self) -> bool {
+        let wants_chunk = match self.chunks.len() {
+            0 => true,
+            1 => self.served > 0 && self.reader_permit.is_some(),
+            _ => false,
+        };
+        wants_chunk && matches!(self.state, State::Idle(_)) && (self.from..self.end()).contains(&self.next)
+    }
+
+    /// Starts reading about `bytes` at `next`. The cursor must be due.
+    pub fn load(&mut self, scheduler: &Scheduler, connection: &Connection, reserved: Reservation, bytes: usize) {
+        let State::Idle(reader) = &mut self.state else { return };
+        if self.reader_permit.is_none() {
+            self.reader_permit = scheduler.readers.clone().try_acquire_owned().ok();
+        }
+        let job = Job {
+            path: scheduler.path.clone(),
+            handle: self.handle.clone(),
+            news: self.news,
+            committed: self.committed,
+            offset: self.next,
+            bytes_max: bytes,
+            reader: std::mem::take(reader),
+            keeps_reader: self.reader_permit.is_some(),
+        };
+        let held = connection.held.overdraw(bytes);
+        self.state = State::Loading(Load::start(job, reserved, held, connection.loaded.clone()));
+    }
+}
