@@ -1,6 +1,7 @@
 //! The roles that a process can have, each alone or all in one.
 
 mod about;
+mod cache_sizes;
 mod certificates;
 mod console;
 mod files;

@@ -10,6 +10,7 @@ use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
 use super::about::Process;
+use super::cache_sizes;
 use super::certificates::Certificates;
 use super::console;
 use super::files::{BookieFile, GatewayFile, MetadataFile};
@@ -87,7 +88,8 @@ pub async fn bookie(configured: Configured<BookieFile>) -> Result<()> {
 }
 
 pub async fn gateway(configured: Configured<GatewayFile>) -> Result<()> {
-    let Configured { file, settings } = configured;
+    let Configured { mut file, mut settings } = configured;
+    cache_sizes::apply(&mut file.gateway, &mut settings);
     let recent = logging::start("info,openraft=warn,foyer_storage=warn");
     limits::raise();
     let network = links(NodeRole::Gateway, &file.gateway.node_name, &file.node)?;

@@ -17,6 +17,7 @@ use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
 use super::about::Process;
+use super::cache_sizes;
 use super::certificates::Certificates;
 use super::console;
 use super::files::StandaloneFile;
@@ -48,8 +49,11 @@ pub async fn standalone(args: Standalone) -> Result<()> {
     let _lock = lock(&args.data)?;
     certificate(&args.data, &args.quic, &config.gateway.quic.advertised)?;
     let door = Door::open(&args.http, "standalone", Box::new(|| Err("is starting".to_owned())))?;
-    let config = with_bucket(config, &args)?;
-    let process = Process::new(settings(&layers, &config, &args)?, recent, door.clone());
+    let mut config = with_bucket(config, &args)?;
+    let mut settings = settings(&layers, &config, &args)?;
+    cache_sizes::default_ssd_dir(&mut config.gateway, &mut settings, &args.data.join("cache"));
+    cache_sizes::apply(&mut config.gateway, &mut settings);
+    let process = Process::new(settings, recent, door.clone());
     let public_url = console::public_url(&config.gateway.console.public_url)?;
     let roles = Roles::start(&args, config, process).await?;
     eprintln!(

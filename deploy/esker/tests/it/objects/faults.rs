@@ -10,7 +10,7 @@ use super::{RUN, consume, create, noise, produce, produce_segments, segments, se
 use crate::support::Standalone;
 
 /// Deadlines that a test can wait for.
-const QUICK: [&str; 12] = [
+const QUICK: [&str; 13] = [
     "gateway.objects.fold-segments=2",
     // Graves are tidied at rest too, so that the next ones are emptied.
     "gateway.objects.fold-age=1s",
@@ -25,6 +25,7 @@ const QUICK: [&str; 12] = [
     // Too small to answer a replay.
     "gateway.objects.cache.scan.memory=1MiB",
     "gateway.objects.cache.tail.memory=1MiB",
+    "gateway.objects.cache.ssd-dir=\"\"",
     "bookie.journal.file-bytes=64MiB",
 ];
 

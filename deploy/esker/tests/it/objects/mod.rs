@@ -8,6 +8,7 @@ mod lost;
 mod owner;
 mod replay;
 mod shared;
+mod ssd;
 
 use std::path::Path;
 
