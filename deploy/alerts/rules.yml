@@ -26,6 +26,8 @@ groups:
             {{- else if eq $labels.code "disk-filling" }}Add a bookie, or shorten retention.ms of large topics
             {{- else if eq $labels.code "bucket-behind" }}Run `esker bucket check` with the bucket's URL
             {{- else if eq $labels.code "backup-old" }}Run `esker bucket check` with the bucket's URL
+            {{- else if eq $labels.code "recovery-point-late" }}Run `esker cluster recovery-point` to see what it waits for
+            {{- else if eq $labels.code "no-passwords" }}Set the passwords again with `esker user set`
             {{- else if eq $labels.code "damage" }}Look for errors of the disk, and replace it if there are any
             {{- else if eq $labels.code "disk-slow" }}Look at the limits and the health of the bookie's volume
             {{- else if eq $labels.code "appends-slow" }}Look for slow disks, and for gateways and bookies without CPU time to spare

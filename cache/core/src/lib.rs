@@ -13,6 +13,7 @@ pub mod groups;
 mod input;
 pub mod manifest;
 pub mod object;
+pub mod point;
 pub mod recover;
 pub mod steps;
 

@@ -41,6 +41,7 @@ pub fn describe(state: &State, command: &Command) -> Option<Change> {
         Command::LoseBookie(c) => format!("declare the disk of {} lost", node(state, NodeRef::Bookie(c.bookie))),
         Command::ForgetNode(c) => format!("forget {}", node(state, c.node)),
         Command::FinalizeVersion(c) => format!("finalize cluster.version {}", c.version),
+        Command::SetRecoveryPoint(c) => format!("set the recovery point's maximum age to {} ms", c.max_age_ms),
         Command::DataLoss(c) => {
             format!("declare offsets {} to {} of {} lost", c.from, c.to, partition(state, c.partition))
         }

@@ -2,6 +2,8 @@
 //!
 //! A time-out on any of them means *unknown*: propose the same again, or decide by a linearizable read.
 
+mod batch;
+
 use std::sync::Arc;
 
 use esker_types::{
@@ -9,6 +11,7 @@ use esker_types::{
     SessionId, TopicId,
 };
 
+pub use self::batch::CommandBatch;
 use crate::change::Change;
 use crate::read_only::FollowSource;
 use crate::records::{
@@ -17,7 +20,6 @@ use crate::records::{
 };
 use crate::rights::{Acl, AclFilter};
 use crate::trash::{PurgeTopic, TrashTopic, UndeleteTopic};
-use crate::wire::{self, DecodeError};
 
 /// Commands that may travel as one raft entry.
 pub const COMMANDS_MAX: usize = 1_000;
@@ -465,6 +467,7 @@ crate::union! {
         6 DeleteTopic(DeleteTopic),
         7 AlterGroup(AlterGroup),
         8 AlterBroker(AlterBroker),
+        68 SetRecoveryPoint(crate::apply::SetRecoveryPoint),
         10 RegisterGateway(RegisterGateway),
         11 RegisterBookie(RegisterBookie),
         12 ReportBookie(ReportBookie),
@@ -508,36 +511,6 @@ crate::union! {
     }
 }
 
-crate::messages! {
-    /// What one raft entry carries.
-    pub struct CommandBatch {
-        1 version: u32 = [uint32],
-        /// Wall clock of the leader that took the commands, ms. Apply uses the larger of this and all before.
-        2 wall_ms: i64 = [int64],
-        3 commands: Vec<Command> = [message, repeated],
-    }
-}
-
-impl CommandBatch {
-    pub fn new(wall_ms: i64, commands: Vec<Command>) -> Self {
-        Self { version: COMMAND_VERSION, wall_ms, commands }
-    }
-
-    pub fn encode(&self) -> Vec<u8> {
-        wire::encode(self)
-    }
-
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let batch: Self = wire::decode(bytes)?;
-        match batch {
-            batch if batch.version > COMMAND_VERSION => Err(DecodeError::Newer("command batch")),
-            batch if batch.version == 0 => Err(DecodeError::Invalid("command batch without a version")),
-            batch if batch.commands.len() > COMMANDS_MAX => Err(DecodeError::Invalid("over 1,000 commands in a batch")),
-            batch => Ok(batch),
-        }
-    }
-}
-
 impl Command {
     /// The name in logs and messages.
     pub fn name(&self) -> &'static str {
@@ -550,6 +523,7 @@ impl Command {
             Self::DeleteTopic(_) => "delete-topic",
             Self::AlterGroup(_) => "alter-group",
             Self::AlterBroker(_) => "alter-broker",
+            Self::SetRecoveryPoint(_) => "set-recovery-point",
             Self::RegisterGateway(_) => "register-gateway",
             Self::RegisterBookie(_) => "register-bookie",
             Self::ReportBookie(_) => "report-bookie",

@@ -31,6 +31,7 @@ mod state;
 pub mod trash;
 
 pub use apply::{Applied, COMPACT_NEWEST_VERSION, PARTITIONS_PER_TOPIC_MAX, TOPIC_NAME_MAX, VERSION_MAX, is_reserved};
+pub use apply::{RECOVERY_POINT_VERSION, SetRecoveryPoint};
 pub use change::*;
 pub use command::*;
 pub use query::*;

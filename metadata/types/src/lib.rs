@@ -16,6 +16,7 @@ pub mod load;
 pub mod moves;
 pub mod object;
 pub mod opcode;
+pub mod points;
 pub mod rate;
 pub mod rules;
 pub mod segment;

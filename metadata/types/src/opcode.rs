@@ -64,6 +64,7 @@ pub mod client {
     pub const CALL_ADD_VOTER: u16 = 160;
     pub const CALL_REMOVE_VOTER: u16 = 161;
     pub const CALL_FINALIZE: u16 = 162;
+    pub const CALL_RECOVERY_POINT: u16 = 169;
     pub const CALL_DECLARE_LOST: u16 = 180;
     pub const CALL_LIST_DELETED_TOPICS: u16 = 181;
     pub const CALL_UNDELETE_TOPIC: u16 = 182;
@@ -112,6 +113,10 @@ pub mod gateway {
     pub const USAGE: u16 = 406;
     /// Gateway to gateway: what have topics consumed at yours? See [`crate::consumed`].
     pub const CONSUMED: u16 = 407;
+    /// From the gateway that takes recovery points; see [`crate::points::CutRequest`].
+    pub const CUT: u16 = 421;
+    /// To that gateway; see [`crate::points::PointRequest`].
+    pub const RECOVERY_POINT: u16 = 422;
     /// Group coordinator to leader; see [`crate::moves::NextRecordsRequest`].
     pub const NEXT_RECORDS: u16 = 408;
 }

@@ -100,6 +100,20 @@ pub enum Rule {
     AbortsOutliveLoss,
     /// R32: no transaction stays open across the offset jump of a restore or a force-close.
     LossEndsTransactions,
+    /// R65: a cut starts only when no commit is waiting for its markers.
+    CutWaitsForMarkers,
+    /// R65: a cut is discarded if a commit was decided while it was taken.
+    CutSeesNoCommit,
+    /// R66: a cut reads committed offsets before the ends of the partitions.
+    CutReadsOffsetsFirst,
+    /// R66: a cut is discarded if a report came from a leader that has been replaced.
+    CutChecksEpochs,
+    /// R67: a recovery point is written only when all its records are in the bucket.
+    PointAfterOffload,
+    /// R68: a consistent restore drops the records after the cut.
+    RestoreEndsAtCut,
+    /// R68: a consistent restore aborts the transactions that were open at the cut.
+    RestoreAbortsOpen,
     /// R26: what was taken back replaces no record of its key.
     AbortedReplaceNothing,
     /// R27: a tombstone stays for its time after all that it replaced is gone.

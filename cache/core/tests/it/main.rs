@@ -9,6 +9,7 @@ mod index;
 mod lives;
 mod manifest;
 mod object;
+mod point;
 mod purge;
 mod recover;
 mod samples;

@@ -127,6 +127,11 @@ impl<R: Rules> Active<R> {
             }
             Event::Retention { wall } => self.retain(now, common, wall),
             Event::Drain => self.leaving.start_draining(),
+            Event::Flush => {
+                if let Some(writing) = self.tail.writing_mut() {
+                    writing.flush();
+                }
+            }
             Event::Tick => {
                 match &mut self.tail {
                     Tail::Writing(writing) => writing.owner.tick(now),

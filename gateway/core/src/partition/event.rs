@@ -104,6 +104,8 @@ pub enum Event {
         ticket: Ticket,
         gone: Vec<Member>,
     },
+    /// Close the open segment if it holds an acked record, so that it can be offloaded.
+    Flush,
     /// Each [`RETENTION_INTERVAL`](super::RETENTION_INTERVAL): apply retention with the wall clock.
     Retention {
         wall: WallMs,

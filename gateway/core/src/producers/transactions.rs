@@ -27,6 +27,11 @@ impl Transactions {
         self.open.first().map(|(first, _)| *first)
     }
 
+    /// The first offset and the producer of each open transaction, oldest first.
+    pub fn open(&self) -> impl Iterator<Item = (Offset, ProducerId)> + '_ {
+        self.open.iter().copied()
+    }
+
     /// Those that touch [from, to), if all of them are known.
     pub fn aborted_in(&self, from: Offset, to: Offset) -> Option<Vec<Aborted>> {
         (from >= self.aborted_from).then(|| self.touching(from, to).collect())

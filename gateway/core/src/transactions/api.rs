@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use esker_types::points::Commits;
 use esker_types::{ErrorCode, PartitionId, ProducerId};
 
 use crate::ask::{Enrol, Enrolled};
@@ -26,6 +27,8 @@ pub enum Request {
     List(List),
     /// An operator has this producer's open transaction taken back.
     Abort(Identity),
+    /// For a recovery point (R65).
+    Commits,
 }
 
 /// A client takes the id over: whoever had it before is shut out, and its open transaction is taken back first.
@@ -71,6 +74,7 @@ pub enum Response {
     Described(Option<Described>),
     Listed(Vec<Listed>),
     Aborted(Result<(), ErrorCode>),
+    Commits(Result<Commits, ErrorCode>),
     /// The request is late: its connection is to be closed, as nothing that still comes over it counts.
     Late,
 }
@@ -111,7 +115,7 @@ impl Request {
             Request::Enrol(r) => Some(&r.id),
             Request::End(r) => Some(&r.id),
             Request::Describe { id } => Some(id),
-            Request::List(_) | Request::Abort(_) => None,
+            Request::List(_) | Request::Abort(_) | Request::Commits => None,
         }
     }
 
@@ -123,6 +127,7 @@ impl Request {
             Request::Describe { .. } => Response::Described(None),
             Request::List(_) => Response::Listed(Vec::new()),
             Request::Abort(_) => Response::Aborted(Err(code)),
+            Request::Commits => Response::Commits(Err(code)),
         }
     }
 

@@ -2,6 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use esker_types::points::Commits;
 use esker_types::{ErrorCode, PartitionId, Rule, Rules, Time};
 
 use super::api::{Described, End, Identity, Init, Join, List, Listed, Request, Response};
@@ -56,6 +57,8 @@ pub struct Coordinator<R: Rules> {
     /// At most one entry for each id: the one that it says in `armed`.
     timers: BTreeSet<(Time, Arc<str>)>,
     next_expiry: Time,
+    /// Without `in_flight`, which is computed on request.
+    commits: Commits,
     rules: std::marker::PhantomData<R>,
 }
 
@@ -96,6 +99,7 @@ impl<R: Rules> Coordinator<R> {
             next_tag: 0,
             timers: BTreeSet::new(),
             next_expiry: Time::ZERO,
+            commits: Commits::default(),
             rules: std::marker::PhantomData,
         }
     }
@@ -112,6 +116,7 @@ impl<R: Rules> Coordinator<R> {
 
     /// Transactions that were being ended go on with it; open ones have their full time, as nobody knows how long this took.
     pub(super) fn start(&mut self, now: Time) {
+        self.commits.loaded = now.0;
         self.next_expiry = now + EXPIRY_INTERVAL;
         let ids: Vec<Arc<str>> = self.ids.keys().cloned().collect();
         for id in ids {
@@ -140,6 +145,10 @@ impl<R: Rules> Coordinator<R> {
             Request::Describe { id } => Some(Response::Described(self.ids.get(&*id).map(|held| described(&held.txn)))),
             Request::List(filter) => Some(Response::Listed(self.list(&filter, wall))),
             Request::Abort(identity) => Some(Response::Aborted(self.abort(now, wall, identity))),
+            Request::Commits => {
+                let in_flight = self.ids.values().any(|held| held.txn.phase == Phase::Ending { commit: true });
+                Some(Response::Commits(Ok(Commits { in_flight, ..self.commits })))
+            }
         };
         response.into_iter().for_each(|response| self.out.answer(ticket, response));
     }
@@ -297,6 +306,7 @@ impl<R: Rules> Coordinator<R> {
                     txn.raise(Some(r.fresh));
                 }
                 txn.decide(r.commit);
+                self.commits.decided += u64::from(r.commit);
                 self.store(&r.id, wall);
                 self.tell(now, wall, &r.id);
             }

@@ -107,6 +107,26 @@ fn identity(response: &Response) -> Identity {
     }
 }
 
+#[test]
+fn a_commit_is_counted_when_it_is_decided_and_is_in_flight_until_its_markers_are_acked() {
+    let commits = |desk: &mut Desk| match desk.ask(Request::Commits) {
+        Some(Response::Commits(Ok(commits))) => (commits.decided, commits.in_flight),
+        other => panic!("{other:?}"),
+    };
+    let mut desk = Desk::new(Vec::new());
+    let producer = identity(&desk.init(None, 1));
+    desk.join(producer, 1);
+    desk.end(producer, false, false);
+    assert_eq!(commits(&mut desk), (0, false), "an abort does not change what consumers receive");
+    desk.markers();
+    desk.join(producer, 1);
+    desk.end(producer, true, false);
+    assert_eq!(commits(&mut desk), (1, true));
+    assert_eq!(commits(&mut Desk::new(desk.log.clone())), (0, true), "after a reload");
+    desk.markers();
+    assert_eq!(commits(&mut desk), (1, false));
+}
+
 fn refused(code: ErrorCode) -> Response {
     Response::Identity(Err(code))
 }

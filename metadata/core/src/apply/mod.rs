@@ -12,6 +12,7 @@ mod objects;
 mod ownership;
 mod quota;
 mod read_only;
+mod recovery_point;
 mod restore;
 mod rewrite;
 mod rights;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 
 pub(crate) use close::merged_all;
 use esker_types::{Epoch, ErrorCode, PartitionId, Rules, WallMs};
+pub use recovery_point::{RECOVERY_POINT_VERSION, SetRecoveryPoint};
 pub use topic::is_reserved;
 
 use crate::change::{Change, Delta};
@@ -104,6 +106,7 @@ impl Tx<'_> {
             Command::FollowSource(c) => self.follow_source(c),
             Command::AlterGroup(c) => self.alter_group(c),
             Command::AlterBroker(c) => self.alter_broker(c),
+            Command::SetRecoveryPoint(c) => self.set_recovery_point(c),
             Command::RegisterGateway(c) => self.register_gateway(c),
             Command::RegisterBookie(c) => self.register_bookie(c),
             Command::ReportBookie(c) => self.report_bookie(c),

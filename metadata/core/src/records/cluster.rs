@@ -13,6 +13,10 @@ crate::messages! {
         5 auto_create_topics: bool = [bool],
         /// Partitions of a topic that was made without saying how many.
         6 default_partitions: u32 = [uint32],
+        /// Longest time that an acked record may take to become restorable from the bucket, ms. 0: no bound.
+        55 recovery_point_ms: u64 = [uint64],
+        /// Restored from a cluster that had access control: a gateway without it refuses to start.
+        56 was_secured: bool = [bool],
         7 next_partition: u64 = [uint64],
         8 next_producer: u64 = [uint64],
         9 next_session: u64 = [uint64],
@@ -63,6 +67,8 @@ impl ClusterRecord {
             quorum,
             auto_create_topics,
             default_partitions,
+            recovery_point_ms: 0,
+            was_secured: false,
             next_partition: first,
             next_producer: first,
             next_session: first,

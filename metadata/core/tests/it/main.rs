@@ -18,6 +18,7 @@ mod plan;
 mod quotas;
 mod random;
 mod read_only;
+mod recovery_point;
 mod repair;
 mod restore;
 mod rewrite;

@@ -58,7 +58,7 @@ pub(super) struct SegmentFacts<'a> {
     pub is_lagging: bool,
     /// One zone holds an ack quorum of its members.
     pub is_misplaced: bool,
-    /// Retention keeps none of its records.
+    /// Retention keeps none of its records, or a recovery point waits for them.
     pub is_expired: bool,
     /// The process ends, and all that it took is acked.
     pub is_last: bool,

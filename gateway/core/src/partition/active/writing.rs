@@ -32,6 +32,8 @@ pub(super) struct Writing<R: Rules> {
     index: Vec<(Offset, EntryId)>,
     /// Retention waits for its close: none of its records is to be kept.
     expired: bool,
+    /// A recovery point waits for its close.
+    flushed: bool,
     /// Until the next ack.
     quorum_lost: bool,
 }
@@ -58,6 +60,7 @@ impl<R: Rules> Writing<R> {
             snapshot_at: 0,
             index: Vec::new(),
             expired: false,
+            flushed: false,
             quorum_lost: false,
         };
         writing.check_placement(common);
@@ -91,6 +94,11 @@ impl<R: Rules> Writing<R> {
         self.expired = expired;
     }
 
+    /// Makes the segment due to be closed, unless it has no acked record.
+    pub fn flush(&mut self) {
+        self.flushed |= self.has_data();
+    }
+
     /// `is_last`: no more records will come. `is_crowded`: with transactions that were taken back.
     pub fn facts<'a>(&self, common: &'a Common, is_last: bool, is_crowded: bool) -> SegmentFacts<'a> {
         let is_lagging = self.owner.abandoned() > 0;
@@ -106,7 +114,7 @@ impl<R: Rules> Writing<R> {
             is_degraded: self.degraded || (is_lagging && common.zones.is_enforced()),
             is_lagging,
             is_misplaced: self.misplaced,
-            is_expired: self.expired,
+            is_expired: self.expired || self.flushed,
             is_last,
             is_crowded,
             is_quorum_lost: self.quorum_lost,
