@@ -9,12 +9,15 @@ mod config;
 mod directory;
 mod inspect;
 mod liveness;
+mod points;
 pub mod recover;
+mod sealed;
 mod store;
 pub mod testing;
 
 pub use config::StoreConfig;
 pub use inspect::Inspect;
+pub use sealed::CredentialsKey;
 pub use store::{
     AwsCredentials, Billed, Check, Class, Error, Kind, Listed, Location, Requests, S3, Store, StoreMetrics, Upload,
     check_key,

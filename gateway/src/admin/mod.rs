@@ -27,6 +27,7 @@ pub mod producers;
 mod propose;
 pub mod quorum;
 pub mod quotas;
+pub mod recovery_point;
 pub mod segments;
 pub mod topics;
 pub mod trash;

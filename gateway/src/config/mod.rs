@@ -52,6 +52,8 @@ pub struct Config {
     pub listeners: BTreeMap<String, ListenerConfig>,
     /// Logins by the tokens of an identity provider.
     pub tokens: TokensConfig,
+    /// Start without authentication and ACLs although the cluster was restored from one that had them. Default: false.
+    pub allow_open: bool,
     /// Pages for people.
     pub console: ConsoleConfig,
     /// The port for other nodes: moves and state transfers.
@@ -202,6 +204,7 @@ impl Default for Config {
             kafka: KafkaConfig::default(),
             listeners: BTreeMap::new(),
             tokens: TokensConfig::default(),
+            allow_open: false,
             console: ConsoleConfig::default(),
             internal: InternalConfig::default(),
             shards: 0,

@@ -1,5 +1,7 @@
+use std::path::PathBuf;
 use std::time::Duration;
 
+use esker_cache::store::CredentialsKey;
 use esker_cache_core::steps::{EvictMarks, SHARE_SEGMENTS_MAX, Sharing};
 use esker_types::units::{ByteCount, Interval};
 use schemars::JsonSchema;
@@ -22,6 +24,10 @@ pub struct ObjectsConfig {
     /// Every gateway of a cluster must name the same place.
     #[schemars(extend("rank" = "operator"))]
     pub url: String,
+    /// File with a secret of at least 32 bytes, the same on all gateways. Recovery points then include the SCRAM credentials,
+    /// encrypted with it. Keep a copy outside the cluster for `esker recover`. Empty (default): a restore has no passwords.
+    #[schemars(extend("rank" = "operator"))]
+    pub credentials_key_file: PathBuf,
     /// Segments under way to the bucket at once. Each reads from bookies, compresses on one core, and holds some
     /// 40 MiB of memory.
     #[schemars(extend("rank" = "operator"))]
@@ -92,6 +98,7 @@ impl Default for ObjectsConfig {
     fn default() -> Self {
         Self {
             url: String::new(),
+            credentials_key_file: PathBuf::new(),
             concurrency: 2,
             share_below: ByteCount::mib(8),
             share_wait: Interval::secs(30),
@@ -118,6 +125,11 @@ impl Default for ObjectsConfig {
 impl ObjectsConfig {
     pub(crate) fn marks(&self) -> Marks {
         Marks { from: self.throttle_from.into(), to: self.throttle_to.into() }
+    }
+
+    pub(crate) fn credentials_key(&self) -> Result<Option<CredentialsKey>, String> {
+        let path = Some(self.credentials_key_file.as_path()).filter(|path| !path.as_os_str().is_empty());
+        path.map(CredentialsKey::read).transpose().map_err(|reason| format!("objects.credentials-key-file: {reason}"))
     }
 
     pub(crate) fn evict_marks(&self) -> EvictMarks {

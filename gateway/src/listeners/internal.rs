@@ -17,12 +17,14 @@ use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
 use crate::read::owners;
 use crate::security::audit_log;
+use crate::tiering::points::{self, Points};
 use crate::write::shard::Control;
 use crate::write::shard::transfers::READY_WAIT;
 
 pub struct Internal {
     pub gateway: Arc<Gateway>,
     pub transactions: Transactions,
+    pub points: Points,
 }
 
 impl Service for Internal {
@@ -43,6 +45,8 @@ impl Service for Internal {
                 opcode::gateway::NEXT_RECORDS if role == Role::Gateway => self.next_records(&frame).await,
                 opcode::gateway::TRANSACTION if role == Role::Gateway => self.transaction(&frame).await,
                 opcode::gateway::NOTE if role == Role::Gateway => self.note(&frame).await,
+                opcode::gateway::CUT if role == Role::Gateway => self.cut(&frame).await,
+                opcode::gateway::RECOVERY_POINT if role == Role::Gateway => self.recovery_point(&frame).await,
                 opcode::gateway::LOAD if role == Role::Metadata => Ok(frame.answer(&self.load())),
                 opcode::gateway::USAGE if role == Role::Gateway => {
                     decode(&frame).map(|request| frame.answer(&self.gateway.telemetry.usage.tell(&request)))
@@ -57,6 +61,8 @@ impl Service for Internal {
                 | opcode::gateway::NEXT_RECORDS
                 | opcode::gateway::TRANSACTION
                 | opcode::gateway::NOTE
+                | opcode::gateway::CUT
+                | opcode::gateway::RECOVERY_POINT
                 | opcode::gateway::LOAD
                 | opcode::gateway::USAGE => {
                     let message = format!("a {} may not ask for this", role.as_str());
@@ -77,6 +83,15 @@ impl Internal {
     async fn next_records(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {
         let request = decode(frame)?;
         Ok(frame.answer(&owners::own_next_records(&self.gateway.read, request).await))
+    }
+
+    async fn cut(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {
+        let reports = self.points.serve(decode(frame)?).await?;
+        Ok(frame.answer(&()).with_payload(prost::Message::encode_to_vec(&reports)))
+    }
+
+    async fn recovery_point(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {
+        Ok(frame.answer(&points::request(&self.gateway, decode(frame)?, false).await?))
     }
 
     async fn note(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {

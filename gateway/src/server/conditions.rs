@@ -81,6 +81,7 @@ fn look(gateway: &Gateway, late: &mut Late) -> Vec<Finding> {
         let finding = Finding::new(Code::ObjectUnreadable, &worst.name, format!("{worst}{more}")).next(worst.advice());
         found.push(if worst.is_redundant { finding.severity(Severity::Warn) } else { finding });
     }
+    found.extend(gateway.cluster.view.read(|state| super::restored::no_passwords(&gateway.config, state)));
     let (answered, slow) = metrics.answered();
     if late.look(answered, slow) {
         let what = format!("more than 1 of 100 batches at {name} takes over a second");

@@ -3,6 +3,7 @@
 mod conditions;
 mod memory;
 mod parts;
+mod restored;
 mod stop;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ use crate::listeners::internal::Internal;
 use crate::listeners::kafka::{self, KafkaDoor};
 use crate::listeners::native::{self, ClientCertificates, Door, EndpointError};
 use crate::storage::bucket::Bucket;
+use crate::tiering::points::Points;
 
 /// What a gateway is given.
 pub struct Deps<'a> {
@@ -114,6 +116,8 @@ impl Server {
         let stop = cancel.clone().drop_guard();
         let cluster = cluster_of(&view).await;
         network.set_cluster(cluster);
+        view.read(|state| restored::check_access_control(&config, state)).map_err(StartError::Config)?;
+        let key = config.objects.credentials_key().map_err(StartError::Config)?;
         let bucket = Bucket::open(&config.objects, cluster, registry).await?;
         if let Some(bucket) = bucket.as_ref().filter(|_| view.read(|state| state.is_read_only())) {
             bucket.store.forbid_writes();
@@ -174,13 +178,17 @@ impl Server {
             server.tasks.clone(),
             server.cancel.child_token(),
         );
-        let internal = Arc::new(Internal { gateway: server.gateway.clone(), transactions: transactions.clone() });
+        let gateway = server.gateway.clone();
+        let points =
+            Points { gateway: gateway.clone(), groups: groups.clone(), transactions: transactions.clone(), key };
+        let internal = Arc::new(Internal { gateway, transactions: transactions.clone(), points: points.clone() });
         server.tasks.spawn(serve(listener, internal, server.cancel.child_token()));
         let questions = parts.run(identity);
         server.tasks.spawn(transactions.clone().run(questions));
         server.tasks.spawn(groups.clone().run());
         server.tasks.spawn(groups.clone().follow_lag());
         if let Some(bucket) = server.gateway.storage.bucket.clone() {
+            server.tasks.spawn(points.run(bucket.clone(), server.cancel.child_token()));
             server.tasks.spawn(groups.clone().copy_offsets(bucket));
         }
         let door = Door::new(

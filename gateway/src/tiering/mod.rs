@@ -2,4 +2,5 @@
 
 pub mod compaction;
 pub mod offload;
+pub mod points;
 pub mod purge;

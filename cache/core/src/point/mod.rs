@@ -5,7 +5,7 @@
 //!  partition B  [segment        T1       | T2 ]
 //!                                       cut: T1 is committed, T2 is open, T3 has not started
 //! ```
-//! [`Cut`] takes one, [`PartitionCut::awaits`] says when its records are in the bucket, [`Point`] is what is then written
+//! [`Cut`] takes one, [`PartitionCut::pending`] says when its records are in the bucket, [`Point`] is what is then written
 //! there, and [`PartitionCut::trim`] says what a restore does with each segment.
 
 mod cut;
@@ -16,4 +16,4 @@ mod trim;
 pub use cut::{Cut, Retry, Step};
 pub use format::{GroupOffsets, POINT_MAX, POINTS, PartitionCut, Point, PointName};
 pub use leaders::{Leaders, Role, is_offloaded};
-pub use trim::{Awaits, TRIMMED_ATTEMPT, Trim};
+pub use trim::{Pending, TRIMMED_ATTEMPT, Trim};

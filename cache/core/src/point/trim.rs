@@ -13,7 +13,7 @@ pub const TRIMMED_ATTEMPT: u64 = u64::MAX;
 
 /// What must happen before a partition's part of a cut is in the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Awaits {
+pub enum Pending {
     Roll,
     Offload,
 }
@@ -35,32 +35,30 @@ impl PartitionCut {
 
     /// `open_from` is the base offset of the open segment, `local_from` that of the first closed segment that is only on
     /// bookies. None: all records before the cut are in the bucket (R67).
-    pub fn awaits<R: Rules>(&self, open_from: Option<Offset>, local_from: Option<Offset>) -> Option<Awaits> {
+    pub fn pending<R: Rules>(&self, open_from: Option<Offset>, local_from: Option<Offset>) -> Option<Pending> {
         let before_cut = |from: Option<Offset>| from.is_some_and(|from| from < self.end);
         match (before_cut(open_from), before_cut(local_from) && R::holds(Rule::PointAfterOffload)) {
-            (true, _) => Some(Awaits::Roll),
-            (false, true) => Some(Awaits::Offload),
+            (true, _) => Some(Pending::Roll),
+            (false, true) => Some(Pending::Offload),
             (false, false) => None,
         }
     }
 
     /// The same from metadata that is at least as new as the cut.
-    pub fn awaits_in<R: Rules>(&self, state: &State) -> Option<Awaits> {
+    pub fn pending_in<R: Rules>(&self, state: &State) -> Option<Pending> {
         let record = state.partition(PartitionId(self.partition))?;
         state.topic(record.topic).filter(|topic| is_offloaded(state, topic))?;
         let local = state.chain(record.id).find(|row| row.object.is_none() && row.end_offset > record.log_start);
-        self.awaits::<R>(record.open.as_ref().map(|open| open.base_offset), local.map(|row| row.base_offset))
+        self.pending::<R>(record.open.as_ref().map(|open| open.base_offset), local.map(|row| row.base_offset))
     }
 
     /// R68.
     pub fn trim<R: Rules>(&self, segment: Range<Offset>) -> Trim {
         let end = if R::holds(Rule::RestoreEndsAtCut) { self.end } else { Offset::MAX };
-        if segment.start >= end {
-            Trim::Drop
-        } else if segment.end > self.stable() {
-            Trim::Rewrite(segment.end.min(end))
-        } else {
-            Trim::Keep
+        match (segment.start < end, segment.end <= self.stable()) {
+            (false, _) => Trim::Drop,
+            (true, true) => Trim::Keep,
+            (true, false) => Trim::Rewrite(segment.end.min(end)),
         }
     }
 

@@ -239,7 +239,7 @@ fn check<R: Rules>(seed: u64) -> Result<(), String> {
     cuts.sort_by_key(|cut| cut.partition);
     for (partition, cut) in cuts.iter().enumerate() {
         let local = |log: &Log| log.closed.get(log.offloaded).map(|segment| segment.start);
-        while cut.awaits::<R>(Some(world.logs[partition].open_from()), local(&world.logs[partition])).is_some() {
+        while cut.pending::<R>(Some(world.logs[partition].open_from()), local(&world.logs[partition])).is_some() {
             world.run(8);
         }
     }

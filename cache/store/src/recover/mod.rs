@@ -3,11 +3,13 @@
 //! Missing is what the store says is not there, and what does not verify. Any other failure ends the recovery: what a store
 //! refuses to show today is there tomorrow, and a cluster that was rebuilt without it has lost it.
 //!
-//! Nothing is written here. Whoever wants to use a plan claims the bucket for its incarnation first and plans then: what
+//! Only [`Store::plan_consistent`] writes. Whoever wants to use a plan claims the bucket for its incarnation first and plans then: what
 //! may be left of the former cluster stops deleting when it sees the claim, and a plan stands on what it does not delete.
 
 mod partition;
+mod point;
 mod shared;
+mod trim;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,10 +19,14 @@ use esker_cache_core::groups::{CopyName, GROUPS};
 use esker_cache_core::recover::Report;
 use esker_metadata_core::{Bump, Change, ClusterRecord, State, TopicRecord};
 use esker_types::{ObjectKey, PartitionId, Quorum, WallMs, first_id};
+use esker_wire::native::GROUP_TOPIC;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use crate::{Class, Error, Kind, Store};
+use point::Mode;
+pub use point::{Extent, RecoveryPoint};
 use shared::Shared;
+use trim::Trimming;
 
 const CLASS: Class = Class::Foreground;
 /// Partitions under way at once. Each may hold the names of all its objects.
@@ -77,6 +83,7 @@ pub struct Plan {
     pub strange: Vec<(PartitionId, u64)>,
     /// What an operator should know besides.
     pub notes: Vec<String>,
+    pub extent: Extent,
 }
 
 /// One partition of the plan.
@@ -94,7 +101,21 @@ impl Store {
     /// # Errors
     /// Those of the store; `NotFound` if there is no backup; `Damaged` if none can be read.
     pub async fn plan_recovery(&self, options: &Options) -> Result<Plan, Error> {
-        let base = self.recovery_base(options.backup).await?;
+        self.plan_from(self.recovery_base(options.backup).await?, options).await
+    }
+
+    /// [`Store::plan_recovery`] from a given base; `options.backup` is not used.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn plan_from(&self, mut base: Base, options: &Options) -> Result<Plan, Error> {
+        let point = self.newest_point(&mut base.notes).await?;
+        let BackupName { incarnation, revision, .. } = base.backup;
+        let point = point.filter(|point| point.name.incarnation == incarnation && point.name.revision <= revision);
+        self.plan(options, base, Mode::Everything(point.as_ref())).await
+    }
+
+    async fn plan(&self, options: &Options, base: Base, mode: Mode<'_>) -> Result<Plan, Error> {
         let bookies = base.bookies();
         let Base { backup, state: old, cluster, mut notes } = base;
         if options.incarnation <= cluster.incarnation {
@@ -108,16 +129,24 @@ impl Store {
             .collect();
         let shared = Shared::find(self, &old, bump.incarnation).await?;
         notes.extend(shared.notes.iter().cloned());
+        let (cuts, dry_run) = match mode {
+            Mode::Consistent { point, dry_run } => (point.cuts(), dry_run),
+            Mode::Everything(_) => (BTreeMap::new(), true),
+        };
         let rebuilt = stream::iter(ids.into_iter().map(|(topic, index, id)| {
+            // The audit log is not trimmed: its newest events may explain the loss.
+            let cut = cuts.get(&id).copied().filter(|_| !topic.internal);
+            let trimming = cut.map(|cut| Trimming { cut, incarnation: bump.incarnation, dry_run });
             let (old, bump, shared) = (&old, &bump, &shared);
             async move {
-                let (rebuilt, notes) = partition::rebuild(self, old, bump, &topic, id, shared).await?;
-                Ok::<_, Error>((topic, index, rebuilt, notes))
+                let found = partition::rebuild(self, old, bump, &topic, id, shared, trimming).await?;
+                Ok::<_, Error>((topic, index, found))
             }
         }));
         let mut rebuilt = rebuilt.buffered(AT_ONCE);
-        let (mut rows, mut partitions) = (Vec::new(), Vec::new());
-        while let Some((topic, index, rebuilt, more)) = rebuilt.try_next().await? {
+        let (mut rows, mut partitions, mut seen) = (Vec::new(), Vec::new(), Vec::new());
+        while let Some((topic, index, (rebuilt, more, one))) = rebuilt.try_next().await? {
+            seen.push(one);
             let partition = rebuilt.record.id;
             notes.extend(more.into_iter().map(|note| format!("{}/{index}: {note}", topic.name)));
             rows.extend(rebuilt.rows.into_iter().map(|row| Change::Segment(Arc::new(row))));
@@ -125,7 +154,10 @@ impl Store {
             partitions.push(Outcome { topic, index, partition, report: rebuilt.report });
         }
         drop(rebuilt);
-        notes.extend(self.note_of_groups(&partitions).await?);
+        if matches!(mode, Mode::Everything(_)) {
+            notes.extend(self.note_of_groups(&partitions).await?);
+        }
+        let extent = Extent::of(mode, &old, &partitions, &seen);
         let lives: Vec<u8> = std::iter::once(bump.from).chain(lives_without_backup.iter().copied()).collect();
         let mut strange = self.strange_partitions(&lives, cluster.next_partition).await?;
         for (id, objects, foreign) in shared.strange(cluster.next_partition) {
@@ -150,12 +182,24 @@ impl Store {
         let state = State::from_rows(0, WallMs(0), rows);
         let (taken, incarnation) = (old.wall(), options.incarnation);
         let strange = strange.into_iter().collect();
-        Ok(Plan { backup, taken, incarnation, state, partitions, bookies, lives_without_backup, strange, notes })
+        Ok(Plan {
+            backup,
+            taken,
+            incarnation,
+            state,
+            partitions,
+            bookies,
+            lives_without_backup,
+            strange,
+            notes,
+            extent,
+        })
     }
 
     /// What becomes of consumer groups: their logs are on storage nodes only, copies of what they committed are here.
     async fn note_of_groups(&self, partitions: &[Outcome]) -> Result<Option<String>, Error> {
-        let logs = partitions.iter().filter(|outcome| outcome.topic.internal && outcome.report.was_written());
+        let logs =
+            partitions.iter().filter(|outcome| outcome.topic.name == GROUP_TOPIC && outcome.report.was_written());
         let logs: BTreeSet<PartitionId> = logs.map(|outcome| outcome.partition).collect();
         let listed = self.list_all(GROUPS, CLASS).await?;
         let copied = listed.iter().filter_map(|listed| Some(listed.key.parse::<CopyName>().ok()?.partition)).collect();

@@ -7,13 +7,17 @@ use bytes::Bytes;
 use esker_cache_core::FormatError;
 use esker_cache_core::manifest::{LeafEntry, PAGE_RAW_MAX, Page, PageRef, RootPage, decode_page, root_ref};
 use esker_cache_core::object::SegmentFacts;
+use esker_cache_core::point::{TRIMMED_ATTEMPT, Trim};
 use esker_cache_core::recover::{self, Found, Held, Rebuilt};
 use esker_metadata_core::{
     Bump, ClosedSegment, LostRange, ObjectPlace, PartitionRecord, RootPlace, State, TopicRecord,
 };
-use esker_types::{AllRules, ClusterId, ObjectKey, PageKey, PartitionId, SegmentId};
+use esker_types::{AllRules, ClusterId, Entry, EntryKind, ObjectKey, Offset, PageKey, PartitionId, SegmentId};
+use esker_wire::batch::split;
 
+use super::point::Seen;
 use super::shared::Shared;
+use super::trim::Trimming;
 use super::{CLASS, surely, unless_lost};
 use crate::inspect::Inspect;
 use crate::{Error, Kind, Store};
@@ -31,7 +35,8 @@ pub(super) async fn rebuild(
     topic: &TopicRecord,
     id: PartitionId,
     shared: &Shared,
-) -> Result<(Rebuilt, Vec<String>), Error> {
+    trimming: Option<Trimming<'_>>,
+) -> Result<(Rebuilt, Vec<String>, Seen), Error> {
     let cluster = old.cluster().map_or(ClusterId::NIL, |cluster| cluster.id);
     let settings = old.effective(topic);
     let limited = settings.retention_ms >= 0 || settings.retention_bytes >= 0;
@@ -39,6 +44,11 @@ pub(super) async fn rebuild(
     let Some(record) = old.partition(id) else {
         return Err(Error::new(Kind::Damaged, "recover", format!("partition {id}"), "the backup has no record of it"));
     };
+    let mut record = PartitionRecord::clone(record);
+    if let Some(Trimming { cut, .. }) = trimming {
+        (record.log_start, record.next_offset) = (record.log_start.max(cut.log_start), record.next_offset.max(cut.end));
+    }
+    let record = &record;
     let mut names = Names { objects: BTreeMap::new(), pages: BTreeSet::new() };
     // Also of lives that left no backup: what they put into objects is as good as any.
     for incarnation in 0..bump.incarnation {
@@ -50,9 +60,13 @@ pub(super) async fn rebuild(
             }
         }
     }
-    let (seen, notes) = (BTreeMap::new(), Vec::new());
-    let mut bucket = Bucket { store, cluster, names, shared: BTreeMap::new(), seen, notes };
+    // Trimmed by a restore that this backup does not descend from.
+    names.objects.retain(|key, _| key.attempt != TRIMMED_ATTEMPT || key.incarnation <= bump.from);
+    let (seen, contents, notes) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    let mut bucket = Bucket { store, cluster, names, shared: BTreeMap::new(), seen, contents, notes };
     let root = bucket.root(record).await?;
+    // A newer manifest than the recovery point's can reach beyond the cut.
+    let root = root.filter(|(place, _)| trimming.is_none_or(|trimming| place.end_offset <= trimming.cut.stable()));
     // Without the manifest any object may hold what it listed.
     let manifest_is_gone = root.as_ref().map(|(place, _)| &place.key) != record.root.as_ref().map(|place| &place.key);
     for object in shared.of(store, id, manifest_is_gone).await? {
@@ -60,8 +74,16 @@ pub(super) async fn rebuild(
         bucket.shared.insert(object.key, object.segments.clone());
     }
     loop {
-        let found = Found { limited, ..bucket.found(record, &chain, root.as_ref()).await? };
-        let rebuilt = recover::rebuild::<AllRules>(bump, record, &chain, found);
+        let mut found = Found { limited, ..bucket.found(record, &chain, root.as_ref()).await? };
+        found.held.retain(|held| !was_discarded(held, bump, record, &chain));
+        let found_to = found.held.iter().map(|held| held.facts.end_offset).max().unwrap_or(0);
+        if let Some(trimming) = trimming {
+            found.held = bucket.trim(trimming, found.held, record, &chain).await?;
+        }
+        let mut rebuilt = recover::rebuild::<AllRules>(bump, record, &chain, found);
+        if trimming.is_some() {
+            skip_to(&mut rebuilt, bump.partition::<AllRules>(record, found_to, None, &[]).next_offset);
+        }
         // The partition opens with the producers of its newest segment, and nobody else has a copy: a size is no proof.
         if let Some(tail) = rebuilt.rows.last()
             && let Some(place) = &tail.object
@@ -70,7 +92,25 @@ pub(super) async fn rebuild(
             // It was seen now, and is taken for missing.
             continue;
         }
-        return Ok((rebuilt, bucket.notes));
+        let restored =
+            rebuilt.rows.iter().filter_map(|row| bucket.contents.get(&(row.object.as_ref()?.key, row.segment.n)));
+        let transactional_to = restored.filter_map(|content| content.transactional_to).max();
+        return Ok((rebuilt, bucket.notes, Seen { transactional_to, manifest_is_gone }));
+    }
+}
+
+/// Whether an earlier restore declared this segment's offsets lost. Its object stays in the bucket, and must not come back (R69).
+fn was_discarded(held: &Held, bump: &Bump, record: &PartitionRecord, chain: &[Arc<ClosedSegment>]) -> bool {
+    let SegmentFacts { segment, base_offset, end_offset, .. } = held.facts;
+    // Merged segments can span a lost range.
+    let is_unknown = held.first_n == segment.n && chain.iter().all(|row| row.segment != segment);
+    is_unknown && held.place.key.incarnation < bump.from && record.has_lost(base_offset..end_offset)
+}
+
+/// Offsets that were assigned after the cut are not assigned again, even if they had jumped.
+fn skip_to(rebuilt: &mut Rebuilt, next_offset: Offset) {
+    if let Some(gap) = rebuilt.record.lost.last_mut().filter(|gap| gap.to < next_offset) {
+        (gap.to, rebuilt.record.next_offset, rebuilt.report.goes_on_at) = (next_offset, next_offset, next_offset);
     }
 }
 
@@ -87,7 +127,16 @@ struct Bucket<'a> {
     shared: BTreeMap<ObjectKey, Vec<u64>>,
     /// What objects that were read in full hold of the partition: nothing if they are damaged.
     seen: BTreeMap<ObjectKey, Vec<Held>>,
+    /// Of the same objects, by segment ordinal.
+    contents: BTreeMap<(ObjectKey, u64), Content>,
     notes: Vec<String>,
+}
+
+#[derive(Clone, Copy)]
+struct Content {
+    is_compacted: bool,
+    /// End of the last entry with a transactional batch.
+    transactional_to: Option<Offset>,
 }
 
 /// What a manifest lists.
@@ -243,6 +292,40 @@ impl Bucket<'_> {
         Ok(held)
     }
 
+    /// What remains of `held` at the cut.
+    async fn trim(
+        &mut self,
+        trimming: Trimming<'_>,
+        held: Vec<Held>,
+        record: &PartitionRecord,
+        chain: &[Arc<ClosedSegment>],
+    ) -> Result<Vec<Held>, Error> {
+        let (mut kept, mut rewritten) = (Vec::new(), BTreeSet::new());
+        for one in held {
+            let SegmentFacts { segment, base_offset, end_offset, digest, .. } = one.facts;
+            let is_known = segment.n <= record.folded_to() || chain.iter().any(|row| row.digest == digest);
+            // Compaction after the cut may have removed records in favour of records that are dropped now.
+            if !is_known && self.contents.get(&(one.place.key, segment.n)).is_some_and(|one| one.is_compacted) {
+                continue;
+            }
+            match trimming.cut.trim::<AllRules>(base_offset..end_offset) {
+                Trim::Keep => kept.push(one),
+                Trim::Rewrite(end) if rewritten.insert(segment.n) => {
+                    let new = surely(async || trimming.rewrite(self.store, self.cluster, &one, end).await).await?;
+                    if trimming.dry_run {
+                        self.seen.insert(new.place.key, vec![new.clone()]);
+                    } else if self.whole(segment, &new.place).await?.is_none() {
+                        let why = "the bytes read back differ from those written";
+                        return Err(Error::new(Kind::BadAnswer, "write", new.place.key.to_string(), why));
+                    }
+                    kept.push(new);
+                }
+                Trim::Rewrite(_) | Trim::Drop => {}
+            }
+        }
+        Ok(kept)
+    }
+
     /// A segment, if its object, read in full, holds it at this place.
     async fn whole(&mut self, segment: SegmentId, place: &ObjectPlace) -> Result<Option<Held>, Error> {
         let found = self.segments_of(&place.key, segment.partition).await?;
@@ -255,7 +338,10 @@ impl Bucket<'_> {
             return Ok(held.clone());
         }
         let held = match surely(async || self.read(key, id).await).await {
-            Ok(held) => held,
+            Ok(read) => {
+                self.contents.extend(read.iter().map(|(held, content)| ((*key, held.facts.segment.n), *content)));
+                read.into_iter().map(|(held, _)| held).collect()
+            }
             Err(error) if error.kind.is_loss() => {
                 self.notes.push(format!("object {key} is left out: {error}"));
                 Vec::new()
@@ -266,7 +352,7 @@ impl Bucket<'_> {
         Ok(held)
     }
 
-    async fn read(&self, key: &ObjectKey, id: PartitionId) -> Result<Vec<Held>, Error> {
+    async fn read(&self, key: &ObjectKey, id: PartitionId) -> Result<Vec<(Held, Content)>, Error> {
         let object = Inspect::of(self.store, &key.to_string()).await?;
         if (object.identity().cluster, &object.identity().key) != (self.cluster, key) {
             return Err(Error::new(Kind::Damaged, "read", key.to_string(), "it is of another cluster or name"));
@@ -276,8 +362,15 @@ impl Bucket<'_> {
             if part.segment.partition == id {
                 let footer = object.footer(at).await?;
                 let (facts, first_n) = (footer.facts, footer.first_n.unwrap_or(footer.facts.segment.n));
-                object.entries(at, footer, &mut |_| Ok(())).await?;
-                held.push(Held { facts, place: part.place(*key, object.size()), first_n });
+                let mut content = Content { is_compacted: footer.is_compacted(), transactional_to: None };
+                let mut look = |entry: &Entry| {
+                    if is_transactional(entry) {
+                        content.transactional_to = Some(entry.header.end_offset());
+                    }
+                    Ok(())
+                };
+                object.entries(at, footer, &mut look).await?;
+                held.push((Held { facts, place: part.place(*key, object.size()), first_n }, content));
             }
         }
         Ok(held)
@@ -296,6 +389,11 @@ impl Bucket<'_> {
         let damaged = |error: FormatError| Error::new(Kind::Damaged, "read", of.key.to_string(), error.to_string());
         decode_page(self.cluster, of, bytes).map_err(damaged)
     }
+}
+
+fn is_transactional(entry: &Entry) -> bool {
+    let mut batches = split(entry.payload(), false).map_while(Result::ok);
+    entry.header.kind == EntryKind::Data && batches.any(|batch| batch.header().is_transactional())
 }
 
 fn place_of(of: &PageRef, root: &RootPage) -> RootPlace {

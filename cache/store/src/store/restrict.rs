@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use esker_cache_core::backup::BackupName;
 use esker_cache_core::groups::CopyName;
+use esker_cache_core::point::PointName;
 use object_store::path::Path;
 
 use super::Store;
@@ -42,7 +43,11 @@ impl Store {
         let incarnation = || {
             let of_object = name.split('/').next()?.parse::<u8>().ok();
             let of_backup = || name.parse::<BackupName>().ok().map(|name| name.incarnation);
-            of_object.or_else(of_backup).or_else(|| name.parse::<CopyName>().ok().map(|name| name.incarnation))
+            let of_point = || name.parse::<PointName>().ok().map(|name| name.incarnation);
+            of_object
+                .or_else(of_backup)
+                .or_else(of_point)
+                .or_else(|| name.parse::<CopyName>().ok().map(|name| name.incarnation))
         };
         !self.hidden.is_empty() && incarnation().is_some_and(|incarnation| self.hidden.contains(&incarnation))
     }

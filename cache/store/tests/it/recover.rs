@@ -1,5 +1,7 @@
 //! A cluster's metadata from a bucket: backups, manifests, objects, and what of them is damaged or gone.
 
+mod point;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -355,8 +357,14 @@ async fn what_a_recovery_gives_up_is_said() {
     record.next_offset = 4;
     let settings = TopicSettings::new(Quorum { write: 1, ack: 1 });
     let partitions = vec![record.id];
-    let groups =
-        TopicRecord { id: topic, name: "__groups".to_owned(), partitions, settings, internal: true, trashed: None };
+    let groups = TopicRecord {
+        id: topic,
+        name: "__consumer_offsets".to_owned(),
+        partitions,
+        settings,
+        internal: true,
+        trashed: None,
+    };
     let bookie = |id: u64, name: &str, instance| BookieRecord {
         id: BookieId(id),
         name: name.to_owned(),

@@ -139,6 +139,8 @@ pub struct Recover {
     /// How long to wait for a reply from the original cluster before assuming that it is down
     #[arg(long, value_name = "DURATION", default_value = "5s")]
     pub probe_timeout: esker_types::Interval,
+    #[command(flatten)]
+    pub from_point: super::FromPoint,
     /// List what would be restored and change nothing
     #[arg(long)]
     pub dry_run: bool,

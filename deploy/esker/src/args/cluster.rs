@@ -158,6 +158,10 @@ pub enum Cluster {
         #[command(flatten)]
         connect: Connect,
     },
+    /// Show or set how much a restore from the bucket can lose. Example: esker cluster recovery-point --max-age 2m
+    RecoveryPoint(super::RecoveryPoint),
+    /// Wait until everything acked so far is restorable from the bucket. Example: esker cluster flush
+    Flush(super::Flush),
     /// Finalize an upgrade: raise cluster.version after all nodes run the new release. Example: esker cluster finalize
     Finalize {
         #[command(flatten)]

@@ -26,6 +26,7 @@ pub mod profile;
 pub mod quorum;
 pub mod quota;
 pub mod recover;
+mod recovery_point;
 pub mod segment;
 mod table;
 pub mod tls;

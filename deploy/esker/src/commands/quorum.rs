@@ -60,6 +60,8 @@ pub async fn cluster(command: Cluster) -> Result<()> {
         Cluster::Events { connect, output } => events::run(&connect, output.json).await?,
         Cluster::Check(args) => check::run(args).await?,
         Cluster::Verify(args) => super::verify::run(args).await?,
+        Cluster::RecoveryPoint(args) => super::recovery_point::run(args).await?,
+        Cluster::Flush(args) => super::recovery_point::flush(args).await?,
         Cluster::Finalize { reach } => voters::finalize(&reach).await?,
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! `esker recover`: a lost cluster's metadata, made anew from its bucket.
 
+mod point;
 mod target;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -16,6 +17,7 @@ use serde_json::json;
 use super::table::{self, moment};
 use crate::args::Recover;
 use crate::roles;
+use point::Source;
 use target::Target;
 
 const INCARNATION_MAX: u8 = u8::MAX;
@@ -33,18 +35,19 @@ pub async fn run(args: Recover) -> Result<()> {
     let store = without_abandoned(&store, backup).await?;
     eprintln!("reading {}", store.location().describe());
     let mut options = Options { backup, incarnation, quorum: args.quorum_of_topics };
+    let source = Source::open(&args, &store).await?;
     if args.dry_run {
-        return print(&seen(store.plan_recovery(&options).await)?, args.output.json);
+        return print(&seen(source.plan(&store, &options).await)?, args.output.json);
     }
     if args.read_only {
-        return read_only(&args, &store, &target, &options).await;
+        return read_only(&args, &store, &source, &target, &options).await;
     }
-    let base = seen(store.recovery_base(options.backup).await)?;
+    let base = seen(source.base(&store, &options).await)?;
     consent(&args, &base, &store.lives_between(base.cluster.incarnation, incarnation).await?)?;
     let ready = target.ready().await?;
     refuse_if_running(&args, &store, &base).await?;
     options.incarnation = claim(&store, base.cluster.id, incarnation).await?;
-    let plan = seen(store.plan_recovery(&options).await)?;
+    let plan = seen(source.plan(&store, &options).await)?;
     ready.put(&plan.state).await?;
     print(&plan, args.output.json)?;
     eprintln!("{}", ready.next_step(&args.from));
@@ -52,9 +55,15 @@ pub async fn run(args: Recover) -> Result<()> {
 }
 
 /// Claims nothing, so the incarnation of the copy exists only in its own metadata.
-async fn read_only(args: &Recover, store: &Store, target: &Target<'_>, options: &Options) -> Result<()> {
+async fn read_only(
+    args: &Recover,
+    store: &Store,
+    source: &Source<'_>,
+    target: &Target<'_>,
+    options: &Options,
+) -> Result<()> {
     let ready = target.ready().await?;
-    let mut plan = seen(store.plan_recovery(options).await)?;
+    let mut plan = seen(source.plan(store, options).await)?;
     // A named backup is wanted as it is, for example for records that the original has deleted since.
     let follows = options.backup.is_none().then_some(plan.backup.incarnation);
     plan.state = plan.state.into_read_only(follows);
@@ -124,7 +133,7 @@ fn seen<T>(read: Result<T, esker_cache::Error>) -> Result<T> {
 
 /// What can't be had back is given up by name only.
 fn consent(args: &Recover, base: &Base, lives_without_backup: &[u8]) -> Result<()> {
-    if let (Some(life), None) = (lives_without_backup.last(), &args.backup) {
+    if let (Some(life), None, None) = (lives_without_backup.last(), &args.backup, &args.from_point.point) {
         bail!(
             "life {life} of this cluster left objects, and no copy of its metadata that can be read: its records come \
              back as far as they are in objects, what it did to topics and settings does not; if that will do, name the \
@@ -184,20 +193,20 @@ fn print(plan: &Plan, json: bool) -> Result<()> {
             })
             .collect();
         let strange: Vec<_> = plan.strange.iter().map(|(id, n)| json!({ "id": id.0, "objects": n })).collect();
-        println!(
-            "{}",
-            json!({ "cluster_id": cluster.id.to_string(), "incarnation": plan.incarnation,
+        let report = json!({ "cluster_id": cluster.id.to_string(), "incarnation": plan.incarnation,
             "backup": plan.backup.to_string(), "taken_ms": plan.taken.0, "partitions": partitions,
             "unknown_partitions": strange, "given_up": plan.bookies,
             "lives_without_backup": plan.lives_without_backup, "notes": plan.notes,
-            "read_only": plan.state.is_read_only() })
-        );
+            "read_only": plan.state.is_read_only() });
+        println!("{}", point::with_loss(report, plan));
         return Ok(());
     }
     println!("cluster {}, life {}, from backup {} of {taken}", cluster.id, plan.incarnation, plan.backup);
     let rows: Vec<Vec<String>> = plan
         .partitions
         .iter()
+        // Coordinator logs are never in the bucket.
+        .filter(|outcome| !outcome.topic.internal || outcome.report.segments > 0)
         .map(|Outcome { topic, index, report, .. }| {
             let missing: Vec<String> = report.missing.iter().map(|r| format!("{}..{}", r.from, r.to)).collect();
             vec![
@@ -230,9 +239,7 @@ fn print(plan: &Plan, json: bool) -> Result<()> {
     if !plan.bookies.is_empty() {
         println!("given up: what storage nodes ({}) hold and no object does", plan.bookies.join(", "));
     }
-    println!(
-        "what was written after {taken} and is in no object is lost, behind UNKNOWN FROM if a segment was being written"
-    );
+    point::print_loss(plan);
     Ok(())
 }
 

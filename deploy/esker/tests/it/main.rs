@@ -14,6 +14,7 @@ mod nodes;
 mod object;
 mod objects;
 mod recover;
+mod recovery_point;
 mod saved_files;
 mod shutdown;
 mod standalone;

@@ -1,8 +1,6 @@
 //! Committed offsets are copied to the bucket: when records of a coordinator's log are lost for good, with all storage nodes
 //! say, its groups go on from there.
 
-use std::collections::HashMap;
-
 use bytes::Bytes;
 use esker_cache::{Class, Error, Kind, Store};
 use esker_cache_core::groups::{COPY_MAX, CopyName};
@@ -31,16 +29,13 @@ impl Groups {
 
     async fn keep_copying(&self, bucket: &Bucket) {
         let interval = self.shared.gateway.config.groups.copy_interval.0;
-        // What this gateway copied last of each partition. Under another epoch somebody else may have copied since.
-        let mut copied = HashMap::new();
         while !interval.is_zero() && !bucket.store.is_read_only() {
             tokio::time::sleep(interval).await;
             let mut told = false;
             for partition in TOPIC.partitions(&self.shared.gateway) {
-                match self.copy_one(bucket, partition, copied.get(&partition).copied()).await {
-                    Ok(copy) => _ = copied.insert(partition, copy),
+                match self.back_up(bucket, partition).await {
                     // It is another gateway's, or moves: the next owner copies all.
-                    Err(None) => _ = copied.remove(&partition),
+                    Ok(()) | Err(None) => {}
                     Err(Some(reason)) => {
                         self.shared.metrics.copy_failures.inc();
                         // What is wrong with one is mostly wrong with all.
@@ -51,6 +46,15 @@ impl Groups {
                 }
             }
         }
+    }
+
+    /// Backs up one coordinator's offsets, unless they and its epoch are unchanged. None: the coordinator is not here.
+    pub(crate) async fn back_up(&self, bucket: &Bucket, partition: PartitionId) -> Result<(), Option<String>> {
+        // Held throughout, so that an older backup never replaces a newer one of the same name.
+        let mut copied = self.shared.copied.lock().await;
+        let copy = self.copy_one(bucket, partition, copied.get(&partition).copied()).await?;
+        copied.insert(partition, copy);
+        Ok(())
     }
 
     /// Gives the epoch and the checksum of what there is. None: there is no coordinator here that could tell.
@@ -89,7 +93,7 @@ impl Groups {
     }
 
     /// All offsets of one coordinator, as record batches: a record for each group.
-    async fn gather(&self, partition: PartitionId) -> Result<Bytes, ErrorCode> {
+    pub(crate) async fn gather(&self, partition: PartitionId) -> Result<Bytes, ErrorCode> {
         let ask = async |request| self.send(partition, request).await.map_err(|(_, code)| code);
         let Response::List(groups) = ask(Request::List(Default::default())).await? else {
             return Err(ErrorCode::Internal);

@@ -39,6 +39,8 @@ pub(crate) struct Shared {
     pub gateway: Arc<Gateway>,
     pub metrics: GroupMetrics,
     hosts: Hosts<GroupGuest>,
+    /// The epoch and checksum of this gateway's last offset backup of each partition.
+    copied: tokio::sync::Mutex<BTreeMap<PartitionId, (esker_types::Epoch, u32)>>,
     cancel: CancellationToken,
 }
 
@@ -53,7 +55,7 @@ impl Groups {
         let limits = HostLimits { linger: config.append_linger.0, queue_bytes: config.queue_bytes.as_usize() };
         let guest = GroupGuest { gateway: gateway.clone() };
         let hosts = Hosts::new(guest, gateway.clone(), limits, metrics.host.clone(), tasks, cancel.clone());
-        Self { shared: Arc::new(Shared { gateway, metrics, hosts, cancel }) }
+        Self { shared: Arc::new(Shared { gateway, metrics, hosts, copied: Default::default(), cancel }) }
     }
 
     /// Keeps a coordinator for every partition that is ours, until cancelled.

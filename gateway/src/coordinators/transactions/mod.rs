@@ -4,6 +4,7 @@
 mod asking;
 mod guest;
 mod hanging;
+mod hold;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,11 +14,13 @@ use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, GatewayId, PartitionId};
 use esker_wire::native::TRANSACTION_TOPIC;
 use prometheus_client::registry::Registry;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::guest::TransactionGuest;
+pub use self::hold::HOLD_MAX;
 use crate::coordinators::groups::Groups;
 use crate::coordinators::host::{HostLimits, HostMetrics, Hosts};
 use crate::coordinators::internal_topic::InternalTopic;
@@ -44,6 +47,8 @@ struct Shared {
     cancel: CancellationToken,
     /// Connections of clients, of both doors.
     connections: AtomicU64,
+    /// Commits wait until then.
+    held_until: watch::Sender<Instant>,
 }
 
 impl Transactions {
@@ -58,7 +63,8 @@ impl Transactions {
         let limits = HostLimits { linger: config.append_linger.0, queue_bytes: config.queue_bytes.as_usize() };
         let guest = TransactionGuest { gateway: gateway.clone() };
         let hosts = Hosts::new(guest, gateway.clone(), limits, metrics, tasks.clone(), cancel.clone());
-        Self { shared: Arc::new(Shared { gateway, groups, hosts, tasks, cancel, connections: AtomicU64::new(1) }) }
+        let (connections, held_until) = (AtomicU64::new(1), watch::Sender::new(Instant::now()));
+        Self { shared: Arc::new(Shared { gateway, groups, hosts, tasks, cancel, connections, held_until }) }
     }
 
     /// What is counted about coordinators.
@@ -145,6 +151,9 @@ impl Transactions {
     }
 
     async fn send(&self, partition: PartitionId, request: Request) -> Result<Response, (Request, ErrorCode)> {
+        if matches!(&request, Request::End(end) if end.commit) {
+            self.until_commits_pass().await;
+        }
         let weight = request.weight();
         self.shared.hosts.send(partition, request, weight).await
     }

@@ -74,6 +74,7 @@ async fn answer(caller: Caller<'_>, client_id: &str, frame: &Frame) -> Option<Fr
         opcode::client::CALL_PLAN => call!(cluster::plan),
         opcode::client::CALL_USAGE => call!(usage::get),
         opcode::client::CALL_BILL => call!(bill::get),
+        opcode::client::CALL_RECOVERY_POINT => call!(crate::admin::recovery_point::call),
         opcode::client::CALL_ABOUT_NODE => call!(about::node),
         opcode::client::CALL_DRAIN_GATEWAY => call!(nodes::drain_gateway),
         opcode::client::CALL_DRAIN_BOOKIE => call!(nodes::drain_bookie),

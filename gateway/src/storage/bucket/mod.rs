@@ -2,13 +2,17 @@
 
 mod claim;
 mod entries;
+mod points;
 mod unreadable;
+
+use std::sync::Arc;
 
 use esker_cache::{Budget, Pools, Reader, Store};
 use esker_types::ClusterId;
 use prometheus_client::registry::Registry;
 
 pub use entries::object_entries;
+use points::PointState;
 pub use unreadable::{Findings, Unreadable};
 
 use crate::config::ObjectsConfig;
@@ -20,6 +24,7 @@ pub struct Bucket {
     pub reader: Reader,
     pub cluster: ClusterId,
     pub findings: Findings,
+    pub points: Arc<PointState>,
     pools: Pools,
 }
 
@@ -38,7 +43,14 @@ impl Bucket {
             Store::open(&config.url, config.cache.store.clone(), esker_cache::store::StoreMetrics::register(registry))?;
         let pools = Pools::open(&config.cache, &esker_cache::pools::PoolMetrics::register(registry)).await?;
         let reader = Reader::new(store.clone(), pools.clone(), cluster, config.cache.index_memory);
-        Ok(Some(Self { store, reader, cluster, findings: Findings::default(), pools }))
+        Ok(Some(Self {
+            store,
+            reader,
+            cluster,
+            findings: Findings::default(),
+            points: Arc::new(PointState::register(registry)),
+            pools,
+        }))
     }
 
     /// The budget in which scans reserve their read-ahead.

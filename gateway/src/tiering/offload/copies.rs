@@ -2,6 +2,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use esker_metadata_client::View;
 use tokio_util::sync::CancellationToken;
 
 use super::Bucket;
@@ -25,10 +26,10 @@ impl Copies {
     }
 
     /// Looks until `cancel`. What can't be listed now stays as it was: an older copy holds more back.
-    pub async fn follow(self, bucket: Bucket, incarnation: u8, grace: Duration, cancel: CancellationToken) {
+    pub async fn follow(self, bucket: Bucket, view: View, grace: Duration, cancel: CancellationToken) {
         let look = async {
             loop {
-                match bucket.store.backed_up_revision(incarnation).await {
+                match oldest_needed(&bucket, &view).await {
                     Ok(newest) => self.revision.store(newest.unwrap_or(NONE), Ordering::Relaxed),
                     Err(error) => tracing::debug!(%error, "copies of the metadata can't be listed"),
                 }
@@ -37,4 +38,15 @@ impl Copies {
         };
         cancel.run_until_cancelled(look).await;
     }
+}
+
+/// The lowest revision that a restore would start from: that of the newest backup, or of the newest recovery point.
+async fn oldest_needed(bucket: &Bucket, view: &View) -> Result<Option<u64>, esker_cache::Error> {
+    let (incarnation, has_points) =
+        view.read(|state| state.cluster().map_or((0, false), |row| (row.incarnation, row.recovery_point_ms > 0)));
+    let backup = bucket.store.backed_up_revision(incarnation).await?;
+    // Without a bound the newest point may never be replaced.
+    let points = if has_points { bucket.store.points().await? } else { Vec::new() };
+    let point = points.iter().find(|name| name.incarnation == incarnation).map(|name| name.revision);
+    Ok(backup.into_iter().chain(point).min())
 }

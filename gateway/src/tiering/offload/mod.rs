@@ -137,7 +137,12 @@ pub async fn run(
         evict_below: BTreeMap::new(),
         copies: Copies::default(),
     };
-    driver.tasks.spawn(driver.copies.clone().follow(bucket.clone(), incarnation, grace, cancel.clone()));
+    driver.tasks.spawn(driver.copies.clone().follow(
+        bucket.clone(),
+        gateway.cluster.view.clone(),
+        grace,
+        cancel.clone(),
+    ));
     let mut claiming = std::pin::pin!(claim::claimed(&gateway, &bucket));
     let mut ours = false;
     loop {
@@ -249,7 +254,9 @@ impl Driver {
                 let record = self.gateway.cluster.view.read(|state| state.partition(id).cloned());
                 progress.idle_with.as_ref().zip(record).is_some_and(|(seen, record)| Arc::ptr_eq(seen, &record))
             };
-            if progress.tier.is_none() || progress.idle_with.is_none() || unchanged(progress) {
+            // The end of a transaction makes a segment due, and does not change the record.
+            let is_urgent = || progress.waits.is_none() && self.work.bucket.points.is_urgent(id);
+            if progress.tier.is_none() || progress.idle_with.is_none() || (unchanged(progress) && !is_urgent()) {
                 return None;
             }
         }

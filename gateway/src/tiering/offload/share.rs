@@ -31,7 +31,10 @@ impl Driver {
     pub(super) fn share(&mut self, session: SessionId) {
         let waiting: Vec<Waiting> = self.partitions.values().filter_map(|progress| progress.waits).collect();
         self.gateway.telemetry.metrics.offload_waiting_segments.set(i64::try_from(waiting.len()).unwrap_or(i64::MAX));
-        let (wall, sharing) = (self.gateway.cluster.ages.now().metadata, self.gateway.config.objects.sharing());
+        let (wall, mut sharing) = (self.gateway.cluster.ages.now().metadata, self.gateway.config.objects.sharing());
+        if waiting.iter().any(|one| self.work.bucket.points.is_urgent(one.segment.partition)) {
+            sharing.wait_ms = i64::MIN;
+        }
         for object in gather(wall, &waiting, &sharing) {
             let Ok(permit) = self.places.clone().try_acquire_owned() else { return };
             let mut members = Vec::with_capacity(object.len());

@@ -1,5 +1,6 @@
 //! What metadata says of the history of this gateway's partitions.
 
+use esker_cache_core::point::is_offloaded;
 use esker_cache_core::steps::Policy;
 use esker_metadata_core::settings::Compaction;
 use esker_metadata_core::{CleanupPolicy, PartitionInfo, PartitionRecord, State};
@@ -42,8 +43,7 @@ pub(super) fn of(
     let compacted =
         settings.cleanup_policy != CleanupPolicy::Delete && cluster_compacts(state) && topic.trashed.is_none();
     let policy = Policy {
-        // Esker's own logs are short and read whole at every take-over: bookies keep them.
-        offload: settings.offload && !topic.internal,
+        offload: is_offloaded(state, topic),
         decided_upto,
         // Compaction begins where metadata and bookies have let go.
         fold_segments: if compacted { 1 } else { config.fold_segments as usize },
@@ -82,7 +82,7 @@ pub(super) fn backlog(state: &State, session: SessionId, wall_ms: i64, metrics: 
     let wanted = state
         .partitions()
         .filter(|p| is_ours(p, session))
-        .filter(|p| state.topic(p.topic).is_some_and(|topic| !topic.internal && state.effective(topic).offload));
+        .filter(|p| state.topic(p.topic).is_some_and(|topic| is_offloaded(state, topic)));
     let (mut segments, mut bytes, mut oldest) = (0i64, 0i64, wall_ms);
     for record in wanted {
         for row in state.chain(record.id).filter(|row| row.object.is_none() && row.end_offset > record.log_start) {

@@ -55,6 +55,8 @@ pub enum Control {
         partition: PartitionId,
         done: oneshot::Sender<()>,
     },
+    /// Close the open segment; see [`Event::Flush`].
+    Flush(PartitionId),
     DeleteRecords {
         partition: PartitionId,
         before: Offset,

@@ -190,6 +190,7 @@ impl Shard {
                 slot.draining = Some(done);
                 self.feed(now, partition, Event::Drain);
             }
+            Control::Flush(partition) => self.feed(now, partition, Event::Flush),
             Control::DeleteRecords { partition, before, reply } => {
                 self.ask(now, partition, reply, |ticket| Event::DeleteRecords { ticket, before });
             }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use esker_metadata_core::rights::ResourceKind;
 use esker_types::error::{ErrorClass, ErrorInfo};
+use esker_types::points::PointRequest;
 use esker_types::{ErrorCode, Frame, opcode::client as op};
 use esker_wire::native::*;
 
@@ -228,6 +229,12 @@ fn cluster_rows() -> Vec<Row<Frame>> {
         row("Alter:Cluster", Nothing, |_| call(op::CALL_DECLARE_LOST, DeclareLost::default()))
             .fails_with(InvalidRequest),
         row("Alter:Cluster", Nothing, |_| call(op::CALL_RECLAIM_BUCKET, ReclaimBucket::default()))
+            .fails_with(InvalidRequest),
+        row("Describe:Cluster", Nothing, |_| call(op::CALL_RECOVERY_POINT, PointRequest::default()))
+            .fails_with(InvalidRequest),
+        row("Alter:Cluster", Nothing, |_| call(op::CALL_RECOVERY_POINT, new!(PointRequest; flush: true)))
+            .fails_with(InvalidRequest),
+        row("Alter:Cluster", Nothing, |_| call(op::CALL_RECOVERY_POINT, new!(PointRequest; max_age_ms: Some(0))))
             .fails_with(InvalidRequest),
         row("Alter:Cluster", Nothing, |_| call(op::CALL_SWEEP_BUCKET, SweepBucket::default()))
             .fails_with(InvalidRequest),

@@ -228,7 +228,7 @@ const CATALOGUE: &[Entry] = &[
         harm: "a restore from the bucket would lose more than the configured bound",
         next: "Run `esker cluster recovery-point` to see what it waits for",
         // The first point after a restart is always late.
-        begins_after: secs(10),
+        begins_after: secs(5),
         ends_after: secs(0),
     },
     Entry {

@@ -1,0 +1,151 @@
+//! A restore from a recovery point, and what any restore can say about its loss.
+
+use std::collections::BTreeMap;
+
+use esker_cache_core::groups::CopyName;
+use esker_cache_core::point::{PartitionCut, Point, PointName, is_offloaded};
+use esker_metadata_core::{State, decode_snapshot};
+use esker_types::{Epoch, Offset, PartitionId, WallMs};
+
+use super::{Base, CLASS, Options, Outcome, Plan, surely};
+use crate::{Error, Kind, Store};
+
+/// A recovery point that was read from the bucket.
+#[derive(Clone, Debug)]
+pub struct RecoveryPoint {
+    pub name: PointName,
+    pub point: Point,
+}
+
+/// What a restore guarantees.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Extent {
+    /// Every transaction is whole or absent, and group offsets are of the same cut.
+    pub consistent: bool,
+    /// Records that were acked before this time are restored, except for missing ranges and `not_offloaded`.
+    pub complete_until: WallMs,
+    /// Partitions whose newest segments hold transactional records. From the offset on, these records can belong to
+    /// transactions that are incomplete.
+    pub maybe_torn: BTreeMap<PartitionId, Offset>,
+    /// Topics with `esker.offload=false`.
+    pub not_offloaded: Vec<String>,
+}
+
+/// What was seen of one partition besides its report.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Seen {
+    /// End of the newest transactional entry in the objects that were read.
+    pub transactional_to: Option<Offset>,
+    /// The manifest that the metadata names is gone.
+    pub manifest_is_gone: bool,
+}
+
+impl RecoveryPoint {
+    /// The metadata at the cut.
+    ///
+    /// # Errors
+    /// `Damaged`.
+    pub fn base(&self) -> Result<Base, Error> {
+        let damaged = |why: String| Error::new(Kind::Damaged, "read", self.name.to_string(), why);
+        let state = decode_snapshot(&self.point.metadata).map_err(|error| damaged(error.to_string()))?;
+        let cluster = state.cluster().ok_or_else(|| damaged("it holds no cluster".to_owned()))?.clone();
+        Ok(Base { backup: self.name.backup(), state, cluster, notes: Vec::new() })
+    }
+
+    pub(super) fn cuts(&self) -> BTreeMap<PartitionId, &PartitionCut> {
+        self.point.partitions.iter().map(|cut| (PartitionId(cut.partition), cut)).collect()
+    }
+}
+
+impl Store {
+    /// The newest recovery point that is not corrupt. The corrupt ones are added to `notes`.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn newest_point(&self, notes: &mut Vec<String>) -> Result<Option<RecoveryPoint>, Error> {
+        for name in self.points().await? {
+            match surely(async || self.point(&name).await).await {
+                Ok(point) => return Ok(Some(RecoveryPoint { name, point })),
+                Err(error) if error.kind.is_loss() => notes.push(format!("{name} is skipped: {error}")),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Plans the cluster as it was at `point`; `options.backup` is not used. Unless `dry_run`, this writes the segments that the
+    /// cut passes through and the group offsets under the new incarnation, which the caller must have claimed.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn plan_consistent(
+        &self,
+        options: &Options,
+        point: &RecoveryPoint,
+        dry_run: bool,
+    ) -> Result<Plan, Error> {
+        let mode = Mode::Consistent { point, dry_run };
+        let plan = self.plan(options, point.base()?, mode).await?;
+        // A coordinator loads the newest backup of its offsets, and these are newer than all of the lost cluster.
+        for group in point.point.groups.iter().filter(|_| !dry_run) {
+            let partition = PartitionId(group.partition);
+            let name = CopyName { partition, incarnation: options.incarnation, epoch: Epoch(0), end: 0 };
+            self.put(&name.to_string(), group.offsets.clone().into(), CLASS).await?;
+        }
+        Ok(plan)
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Mode<'a> {
+    /// Everything in the bucket. The point, if the backup includes it, only bounds the loss.
+    Everything(Option<&'a RecoveryPoint>),
+    Consistent {
+        point: &'a RecoveryPoint,
+        dry_run: bool,
+    },
+}
+
+impl Extent {
+    /// `seen` has one element per outcome.
+    pub(super) fn of(mode: Mode<'_>, old: &State, outcomes: &[Outcome], seen: &[Seen]) -> Self {
+        let (point, is_cut) = match mode {
+            Mode::Everything(point) => (point, false),
+            Mode::Consistent { point, .. } => (Some(point), true),
+        };
+        let cuts = point.map(RecoveryPoint::cuts).unwrap_or_default();
+        let data: Vec<_> = outcomes.iter().zip(seen).filter(|(outcome, _)| !outcome.topic.internal).collect();
+        // If records before the cut are missing, any transaction can be incomplete.
+        let has_cut = data.iter().all(|(Outcome { partition, report, .. }, seen)| {
+            let lacks = |cut: &&PartitionCut| report.missing.iter().any(|range| range.from < cut.end);
+            !(cuts.get(partition).is_some_and(lacks) || (is_cut && seen.manifest_is_gone))
+        });
+        let consistent = is_cut && has_cut;
+        let torn = data.iter().filter(|_| !consistent).filter_map(|(outcome, seen)| {
+            let cut = cuts.get(&outcome.partition).filter(|_| has_cut);
+            let from = cut.map_or(0, |cut| cut.stable()).max(outcome.report.log_start);
+            (seen.transactional_to? > from).then_some((outcome.partition, from))
+        });
+        let offloaded = data.iter().filter(|(outcome, _)| is_offloaded(old, &outcome.topic));
+        let by_backup = offloaded.filter_map(|(outcome, _)| first_lost(old, outcome)).fold(old.wall(), WallMs::min);
+        let local = old.topics().filter(|topic| !topic.internal && !is_offloaded(old, topic));
+        Self {
+            consistent,
+            complete_until: match point {
+                Some(point) if is_cut => point.name.taken,
+                Some(point) => point.name.taken.max(by_backup),
+                None => by_backup,
+            },
+            maybe_torn: torn.collect(),
+            not_offloaded: local.map(|topic| topic.name.clone()).collect(),
+        }
+    }
+}
+
+/// When the first segment was opened that the backup lists after the restored ones.
+fn first_lost(old: &State, outcome: &Outcome) -> Option<WallMs> {
+    let restored_to = outcome.report.in_bucket_to;
+    let closed = old.chain(outcome.partition).find(|row| row.end_offset > restored_to).map(|row| row.opened);
+    let open = old.partition(outcome.partition)?.open.as_ref().filter(|open| open.base_offset >= restored_to);
+    closed.or(open.map(|open| open.opened))
+}
