@@ -15,12 +15,13 @@ use std::sync::{Arc, OnceLock, RwLock};
 use anyhow::{Context, Result};
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use esker_console::Console;
 use esker_metadata_client::Board;
 use esker_metadata_core::conditions::Code;
+use esker_program::exposition::Format;
 use esker_types::{ConditionInfo, Severity};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
@@ -62,7 +63,7 @@ impl Door {
             )
         })?;
         let told = Told { registry: Registry::default(), ready: vec![(role, starting)], boards: Vec::new() };
-        let address = listener.local_addr().context("the HTTP door has no address")?;
+        let address = listener.local_addr().context("the HTTP listener has no address")?;
         let door = Self { told: Arc::new(RwLock::new(told)), console: Arc::default(), address };
         let app = Router::new()
             .route("/healthz", get(|| async { "ok\n" }))
@@ -71,7 +72,7 @@ impl Door {
             .fallback(others)
             .with_state(door.clone());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.context("can't start the HTTP door")?;
+        let runtime = runtime.context("can't start the HTTP listener")?;
         let serve = async move {
             let listener = tokio::net::TcpListener::from_std(listener)?;
             axum::serve(listener, app.into_make_service_with_connect_info::<SocketAddr>()).await
@@ -79,11 +80,11 @@ impl Door {
         let thread = std::thread::Builder::new().name("http".to_owned());
         let answering = thread.spawn(move || {
             if let Err(error) = runtime.block_on(serve) {
-                tracing::error!(%error, "the HTTP door failed");
+                tracing::error!(%error, "the HTTP listener failed");
             }
         });
         // It ends with the process.
-        answering.context("can't start the thread of the HTTP door").map(|_| door)
+        answering.context("can't start the thread of the HTTP listener").map(|_| door)
     }
 
     /// The roles are up, with their conditions on `boards`.
@@ -182,16 +183,16 @@ fn own(told: &Told) -> Registry {
     let mut registry = Registry::default();
     esker_program::resources::register(&mut registry);
     let built = Info::new(Built { version: build::VERSION, commit: build::COMMIT });
-    registry.register("esker_build", "What this process runs, and the commit if it was built as a package is", built);
-    registry.register("esker_ready", "1 while the role can do its work: as /readyz", roles);
-    registry.register("esker_condition", "What needs a person: nodes or topics concerned, by code", conditions);
+    registry.register("esker_build", "The version of this process, and the commit of a packaged build", built);
+    registry.register("esker_ready", "1 while the role is ready, as in /readyz", roles);
+    registry.register("esker_condition", "Number of nodes or topics affected by each condition", conditions);
     registry
 }
 
-async fn metrics(State(door): State<Door>) -> Response {
+async fn metrics(State(door): State<Door>, headers: HeaderMap) -> Response {
+    let format = Format::accepted(headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or(""));
     match door.metrics() {
-        Ok(text) => ([(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], text)
-            .into_response(),
+        Ok(text) => ([(header::CONTENT_TYPE, format.content_type())], format.render(&text)).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }

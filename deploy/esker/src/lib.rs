@@ -5,6 +5,7 @@ pub mod archive;
 pub mod certificate;
 pub mod config;
 pub mod errors;
+pub mod exposition;
 pub mod limits;
 pub mod lines;
 pub mod machine;

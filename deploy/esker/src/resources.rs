@@ -12,12 +12,12 @@ use rustix::time::{ClockId, clock_gettime};
 pub fn register(registry: &mut Registry) {
     let (used, seconds) = (clock_gettime(ClockId::ProcessCPUTime), Counter::<f64, AtomicU64>::default());
     seconds.inc_by(used.tv_sec as f64 + used.tv_nsec as f64 / 1e9);
-    registry.register("process_cpu_seconds", "Processor time of this process, the kernel's part included", seconds);
+    registry.register("process_cpu_seconds", "CPU time of this process, user and system", seconds);
     let open = std::fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as u64);
     let sizes = [
-        ("process_resident_memory_bytes", "Memory of this process that is in RAM", resident_bytes()),
-        ("process_open_fds", "Files and sockets that it has open", open),
-        ("process_max_fds", "Files and sockets that it may have open", getrlimit(Resource::Nofile).current),
+        ("process_resident_memory_bytes", "Resident memory of this process", resident_bytes()),
+        ("process_open_fds", "Open file descriptors", open),
+        ("process_max_fds", "Limit on open file descriptors", getrlimit(Resource::Nofile).current),
     ];
     for (name, help, size) in sizes {
         if let Some(size) = size.and_then(|size| i64::try_from(size).ok()) {

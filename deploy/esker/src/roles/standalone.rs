@@ -59,7 +59,7 @@ pub async fn standalone(args: Standalone) -> Result<()> {
     eprintln!(
         "esker is ready: clients at {}, health and metrics at http://{}",
         roles.gateway.addresses().quic,
-        args.http
+        door.address()
     );
     if let Some(kafka) = roles.gateway.addresses().kafka {
         eprintln!("Kafka clients: bootstrap.servers={kafka}");
