@@ -77,30 +77,39 @@ impl Metrics {
 
     fn register(&self, to: &mut Registry) {
         let m = self.clone();
-        let help = "From an entry's arrival until the journal gets to it";
+        let help = "Time that an entry waits in the journal queue";
         to.register_with_unit("journal_wait", help, Unit::Seconds, m.wait_seconds);
-        to.register_with_unit("journal_fsync", "Time until one group is durable", Unit::Seconds, m.fsync_seconds);
-        to.register_with_unit("journal_group", "Bytes that one fsync made durable", Unit::Bytes, m.group_bytes);
-        to.register_with_unit("journal_queue", "Entries that wait for the journal", Unit::Bytes, m.queue_bytes);
+        to.register_with_unit(
+            "journal_fsync",
+            "Latency of writing and fsyncing one group commit",
+            Unit::Seconds,
+            m.fsync_seconds,
+        );
+        to.register_with_unit("journal_group", "Bytes per group commit", Unit::Bytes, m.group_bytes);
+        to.register_with_unit("journal_queue", "Bytes in the journal queue", Unit::Bytes, m.queue_bytes);
         to.register("adds", "Entries made durable", m.adds);
         to.register_with_unit("add", "Bytes of entries made durable", Unit::Bytes, m.add_bytes);
-        to.register("add_refusals", "ADDs answered with anything but OK", m.refusals);
-        to.register("fences", "FENCE items answered", m.fences);
-        to.register("reads", "READ requests answered", m.reads);
+        to.register("add_refusals", "Add requests that were rejected", m.refusals);
+        to.register("fences", "Fence requests served", m.fences);
+        to.register("reads", "Read requests served", m.reads);
         to.register_with_unit("read", "Bytes of entries read", Unit::Bytes, m.read_bytes);
-        to.register("read_faults", "Entries held that could not be read back", m.read_faults);
+        to.register("read_faults", "Stored entries that could not be read", m.read_faults);
         to.register("journal_files", "Journal files, spare ones not counted", m.files);
         to.register_with_unit("journal", "Bytes of journal files on disk", Unit::Bytes, m.journal_bytes);
-        to.register_with_unit("disk_free", "Bytes that may still be used", Unit::Bytes, m.free_bytes);
+        to.register_with_unit("disk_free", "Disk space that this bookie can still use", Unit::Bytes, m.free_bytes);
         to.register("segments", "Segments held", m.segments);
-        to.register("limbo_segments", "Segments whose extent is unknown after damage", m.limbo_segments);
+        to.register("limbo_segments", "Segments that may have lost entries, and await repair", m.limbo_segments);
         to.register("damaged_entries", "Entries known to be damaged and not repaired yet", m.damaged_entries);
-        to.register("gc_files_freed", "Journal files given back", m.gc_files_freed);
-        to.register_with_unit("gc_copied", "Bytes copied forward to free a file", Unit::Bytes, m.gc_copied_bytes);
-        to.register_with_unit("scrub", "Bytes read back and verified", Unit::Bytes, m.scrub_bytes);
+        to.register("gc_files_freed", "Journal files freed by garbage collection", m.gc_files_freed);
+        to.register_with_unit("gc_copied", "Bytes copied by garbage collection", Unit::Bytes, m.gc_copied_bytes);
+        to.register_with_unit("scrub", "Bytes verified by the scrub", Unit::Bytes, m.scrub_bytes);
         to.register("scrub_damage", "Entries found damaged by the scrub", m.scrub_damage);
-        to.register("repaired_entries", "Entries fetched from other bookies", m.repaired_entries);
-        to.register("admission_level", "0 all, 1 no new entries, 2 no recovery, 3 fences only", m.admission);
+        to.register("repaired_entries", "Entries repaired from other bookies", m.repaired_entries);
+        to.register(
+            "admission_level",
+            "Disk pressure: 0 accepts all writes, 1 no new entries, 2 no recovery writes, 3 only fences",
+            m.admission,
+        );
     }
 
     pub(crate) fn entry_waited(&self, took: Duration) {

@@ -11,21 +11,20 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Requests to the store.
+    /// Requests to object storage.
     pub store: StoreConfig,
-    /// What live consumers read from closed segments.
+    /// The cache pool for live consumers of closed segments.
     pub tail: PoolConfig,
-    /// What replays and other scans read. Separate, so that a replay from offset 0 never evicts what live consumers
-    /// read.
+    /// The cache pool for replays. It is separate so that a replay never evicts the blocks of live consumers.
     pub scan: PoolConfig,
     /// Directory of the SSD cache, which stays warm over restarts and may be deleted at any time. Empty: memory only. If not set,
     /// `standalone` uses `cache` in its data directory, unless the bucket is a local directory.
     #[schemars(extend("rank" = "operator"))]
     pub ssd_dir: PathBuf,
-    /// Memory for decoded manifest pages and footers. A page takes about 200 KiB and finds 1,000 segments, a footer
-    /// 60 bytes per MiB of log. If not set: 1/128 of the machine's or container's memory, from 8MiB to 256MiB.
+    /// Memory for manifest pages and object footers. A page takes about 200 KiB and lists 1,000 segments; a footer
+    /// takes 60 bytes per MiB of log.
     pub index_memory: ByteCount,
-    /// How the SSD tier reads and writes files.
+    /// I/O engine of the SSD cache.
     pub io_engine: IoEngine,
 }
 
@@ -51,19 +50,18 @@ pub struct PoolConfig {
     /// of the file system, but at most 16GiB and a quarter of its free space.
     #[schemars(extend("rank" = "operator"))]
     pub ssd: ByteCount,
-    /// Blocks that may wait to be written to the SSD, in bytes. When it is full, a block is not written: the cache
-    /// only gets colder. If not set for `scan`: 1/128 of the memory, from 16MiB to 128MiB.
+    /// Maximum bytes queued for the SSD. If the queue is full, further blocks are not cached on SSD.
     pub write_queue: ByteCount,
-    /// Bytes that may be on their way from the store at once, over all readers of the pool.
+    /// Maximum bytes in flight from the bucket, for all consumers of this pool.
     pub fetch_bytes: ByteCount,
-    /// Largest read-ahead of one sequential reader.
+    /// Maximum read-ahead per sequential consumer.
     pub read_ahead: ByteCount,
     /// Memory for records that were read from bookies or the bucket and not yet sent, over all consumers. If it is exhausted, a Kafka
     /// connection or a native stream still reads one block (about 1 MiB) at a time. If not set: 1/16 of the machine's or container's
     /// memory, from 32MiB to 1GiB.
     pub read_ahead_total: ByteCount,
-    /// Most bytes per second that this pool reads from SSD and store together, 0 for no bound. Keeps a replay from
-    /// taking the line from live traffic. What scans read of segments that are in the bucket and still on bookies counts too.
+    /// Maximum read rate of this pool from SSD and the bucket together, in bytes per second. Replays of offloaded
+    /// segments that are still on bookies count too. 0: unlimited.
     pub bytes_per_second: ByteCount,
 }
 

@@ -16,7 +16,7 @@ tests:
           - exp_labels: {severity: page, code: quorum-lost, cluster: main}
             exp_annotations:
               summary: 'Esker main: quorum-lost'
-              description: Start the metadata nodes that are down. `esker cluster check` says more.
+              description: Start the metadata nodes that are down. Run `esker cluster check` for details.
               runbook_url: RUNBOOKS.md#quorum-lost
       - eval_time: 20s
         alertname: EskerWarn
@@ -24,7 +24,7 @@ tests:
           - exp_labels: {severity: warn, code: moon-full}
             exp_annotations:
               summary: 'Esker: moon-full'
-              description: These rules are older than this code. `esker cluster check` says more.
+              description: This condition is newer than these alert rules. Run `esker cluster check` for details.
               runbook_url: RUNBOOKS.md#moon-full
       - {eval_time: 30s, alertname: EskerPage}
       - {eval_time: 30s, alertname: EskerWarn}
@@ -43,8 +43,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warn, job: esker-bookie, instance: a, cluster: main}
             exp_annotations:
-              summary: 'Esker main: esker-bookie at a does not answer Prometheus'
-              description: Start it again. Was it taken away for good, take it off the list of nodes that Prometheus scrapes.
+              summary: 'Esker main: esker-bookie at a cannot be scraped'
+              description: Restart the node. If it was decommissioned, remove it from Prometheus' targets.
               runbook_url: RUNBOOKS.md#not-scraped
       - {eval_time: 200s, alertname: EskerNotScraped}
       - eval_time: 5m
@@ -52,8 +52,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, cluster: main}
             exp_annotations:
-              summary: 'Esker main: Prometheus reaches no node'
-              description: Ask `esker cluster check` how the cluster is, then look at the list of nodes that Prometheus scrapes.
+              summary: 'Esker main: no node can be scraped'
+              description: Run `esker cluster check`, then check Prometheus' targets.
               runbook_url: RUNBOOKS.md#not-scraped
 
   - name: a list of nodes without nodes
@@ -66,6 +66,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: 'Esker: Prometheus reaches no node'
-              description: Ask `esker cluster check` how the cluster is, then look at the list of nodes that Prometheus scrapes.
+              summary: 'Esker: no node can be scraped'
+              description: Run `esker cluster check`, then check Prometheus' targets.
               runbook_url: RUNBOOKS.md#not-scraped

@@ -75,20 +75,28 @@ impl Metrics {
             backup_time: Gauge::default(),
         };
         let to = registry.sub_registry_with_prefix("esker_metadata");
-        to.register("log_commit_seconds", "Write and fsync of raft log records", metrics.log_commit.clone());
-        to.register("propose_seconds", "From proposal to applied, on the leader", metrics.propose.clone());
-        to.register("batch_commands", "Commands in one raft entry", metrics.batch_commands.clone());
-        to.register("reads", "Linearizable reads answered", metrics.reads.clone());
-        to.register("read_rounds", "Rounds to a quorum that confirmed reads", metrics.read_rounds.clone());
-        to.register("campaigns", "Elections that this node began", metrics.campaigns.clone());
-        to.register("hash_mismatches", "Members that disagreed about the state", metrics.hash_mismatches.clone());
+        to.register(
+            "log_commit_seconds",
+            "Latency of writing and fsyncing Raft log entries",
+            metrics.log_commit.clone(),
+        );
+        to.register(
+            "propose_seconds",
+            "Latency from a command's proposal until it is applied, on the leader",
+            metrics.propose.clone(),
+        );
+        to.register("batch_commands", "Commands per Raft entry", metrics.batch_commands.clone());
+        to.register("reads", "Linearizable reads served", metrics.reads.clone());
+        to.register("read_rounds", "Quorum round trips that confirmed reads", metrics.read_rounds.clone());
+        to.register("campaigns", "Elections that this node started", metrics.campaigns.clone());
+        to.register("hash_mismatches", "State hash mismatches between metadata nodes", metrics.hash_mismatches.clone());
         to.register("snapshots_built", "Snapshots written by this node", metrics.snapshots_built.clone());
-        to.register("snapshots_installed", "Snapshots taken from a leader", metrics.snapshots_installed.clone());
-        to.register("sessions_expired", "Sessions ended by this node as leader", metrics.expired.clone());
-        to.register("partitions_assigned", "Partitions given to a gateway", metrics.assigned.clone());
-        to.register("moves", "Partitions moved by their owners on request", metrics.moves.clone());
-        to.register("moves_failed", "Moves that were refused or timed out", metrics.moves_failed.clone());
-        to.register("leader", "1 while this node leads", metrics.leader.clone());
+        to.register("snapshots_installed", "Snapshots installed from a leader", metrics.snapshots_installed.clone());
+        to.register("sessions_expired", "Sessions that this node expired as the leader", metrics.expired.clone());
+        to.register("partitions_assigned", "Partitions assigned to a gateway", metrics.assigned.clone());
+        to.register("moves", "Completed partition moves", metrics.moves.clone());
+        to.register("moves_failed", "Partition moves that were rejected or timed out", metrics.moves_failed.clone());
+        to.register("leader", "1 while this node is the metadata leader", metrics.leader.clone());
         to.register("term", "Raft term", metrics.term.clone());
         to.register("applied_index", "Last raft entry applied", metrics.applied.clone());
         to.register("log_bytes", "Raft entries held in memory, in bytes", metrics.log_bytes.clone());
@@ -103,14 +111,14 @@ impl Metrics {
             "Partitions with a segment that has too few live replicas or zones; 0 unless this node is the leader",
             metrics.under_replicated_partitions.clone(),
         );
-        to.register("watchers", "Connections that follow the state", metrics.watchers.clone());
-        to.register("watch_rows", "Rows of changes kept for those who fall behind", metrics.watch_rows.clone());
-        to.register("state_accounted_bytes", "Rows of the state machine, as accounted", metrics.state_bytes.clone());
-        to.register("backups", "Copies of the state written to the bucket", metrics.backups.clone());
-        to.register("backup_failures", "Copies of the state that did not get there", metrics.backup_failures.clone());
-        to.register("backup_bytes", "Size of the newest copy", metrics.backup_bytes.clone());
-        to.register("backup_revision", "Revision of the newest copy", metrics.backup_revision.clone());
-        to.register("backup_timestamp_seconds", "When the newest copy was written", metrics.backup_time.clone());
+        to.register("watchers", "Connections that watch the metadata", metrics.watchers.clone());
+        to.register("watch_rows", "Recent changes kept in memory for watchers", metrics.watch_rows.clone());
+        to.register("state_accounted_bytes", "Estimated memory of the metadata state", metrics.state_bytes.clone());
+        to.register("backups", "Metadata backups written to the bucket", metrics.backups.clone());
+        to.register("backup_failures", "Failed metadata backups", metrics.backup_failures.clone());
+        to.register("backup_bytes", "Size of the newest metadata backup", metrics.backup_bytes.clone());
+        to.register("backup_revision", "Revision of the newest metadata backup", metrics.backup_revision.clone());
+        to.register("backup_timestamp_seconds", "Unix time of the newest metadata backup", metrics.backup_time.clone());
         metrics
     }
 

@@ -33,12 +33,12 @@ impl PoolMetrics {
     pub fn register(registry: &mut Registry) -> Self {
         let to = registry.sub_registry_with_prefix("esker_cache");
         let m = Self::default();
-        to.register("blocks", "Blocks served, by where they were: memory, ssd, store", m.blocks.clone());
-        to.register_with_unit("served", "Bytes of blocks served, by where they were", Unit::Bytes, m.bytes.clone());
-        to.register("bad_blocks", "Blocks that failed their check, by where they were", m.bad.clone());
-        to.register("faults", "Failures inside the cache, served as misses", m.faults.clone());
-        to.register("joined", "Requests that waited for another's fetch of the same block", m.joined.clone());
-        to.register_with_unit("fetching", "Bytes on their way from the store", Unit::Bytes, m.fetching.clone());
+        to.register("blocks", "Blocks served, by source: memory, ssd or store", m.blocks.clone());
+        to.register_with_unit("served", "Bytes of blocks served, by source", Unit::Bytes, m.bytes.clone());
+        to.register("bad_blocks", "Blocks that failed their checksum, by source", m.bad.clone());
+        to.register("faults", "Cache errors that were treated as misses", m.faults.clone());
+        to.register("joined", "Reads that joined a fetch of the same block in flight", m.joined.clone());
+        to.register_with_unit("fetching", "Bytes in flight from object storage", Unit::Bytes, m.fetching.clone());
         to.register_with_unit("memory", "Bytes held in memory", Unit::Bytes, m.memory.clone());
         m
     }

@@ -10,31 +10,31 @@ const PART_MIN: ByteCount = ByteCount::mib(5);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct StoreConfig {
-    /// Time for one request to answer, before the time that its bytes may take. Longer than a healthy store's worst
-    /// answer, short enough to try again within the deadline.
+    /// Timeout of one request, excluding transfer time. Keep it short enough for a retry within `deadline`.
     pub attempt_timeout: Interval,
-    /// Slowest acceptable transfer. One request may take `attempt-timeout` plus its bytes at this rate.
+    /// Minimum transfer rate, in bytes per second. A request times out after `attempt-timeout` plus its size at this
+    /// rate.
     pub bytes_per_second_min: ByteCount,
-    /// Time for an operation with all its retries, before the time that its bytes may take. A reader waits this long
-    /// before it is told; the offload tries again on its own.
+    /// Timeout of an operation with all its retries, excluding transfer time. A consumer then gets an error; offload
+    /// retries later.
     pub deadline: Interval,
-    /// Time to open a connection.
+    /// Connection timeout.
     pub connect_timeout: Interval,
-    /// Retries that may be outstanding in a burst. Every retry takes one, ten successes or one second give one back:
-    /// a store in trouble is not hit harder than a healthy one.
+    /// Maximum burst of retries. Each retry uses one token; ten successes or one second return one. This keeps retries
+    /// from overloading a failing store.
     pub retry_budget: u32,
-    /// Size of a part of a large object, at least 5 MiB. Larger objects than one part are sent in parts; each upload
-    /// holds `parts-in-flight` + 1 of them in memory. A store takes at most 10,000 parts.
+    /// Part size of multipart uploads, at least 5 MiB. Each upload holds `parts-in-flight` + 1 parts in memory. An
+    /// object can have at most 10,000 parts.
     pub part_bytes: ByteCount,
-    /// Parts of one upload on their way at once. Two keep the line busy while the next one fills.
+    /// Parts in flight per upload.
     pub parts_in_flight: u32,
-    /// Requests on behalf of a waiting client, at once.
+    /// Maximum concurrent requests for waiting clients.
     pub foreground_requests: u32,
     /// Concurrent requests of replays. At 30 ms a request, 64 requests of one block each carry about 1.5 GB/s.
     pub replay_requests: u32,
-    /// Requests of the offload, at once.
+    /// Maximum concurrent offload requests.
     pub offload_requests: u32,
-    /// Requests of sweeps, merges and the like, at once.
+    /// Maximum concurrent background requests, such as those of sweeps and manifest merges.
     pub background_requests: u32,
     /// Most reads for consumers that are hedged, in percent. If a GET takes four times as long as usual, and at least 100 ms, a
     /// second one is sent and the first response is used. 0 disables hedging.

@@ -20,14 +20,14 @@ impl Admin {
             .map(drop)
     }
 
-    /// What has happened lately, the newest first. A gateway of an older version answers `UnknownOpcode`.
+    /// Returns recent cluster events, newest first. An older gateway responds with `UnknownOpcode`.
     pub async fn events(&self) -> Result<Vec<EventInfo>, Error> {
         let listed: ListedEvents = self.any(Call::new("events", op::CALL_EVENTS, &GetEvents {})).await?;
         Ok(listed.events)
     }
 
-    /// What a node tells of itself: its settings in force, and what else is asked for. `role` is needed only where nodes of several
-    /// roles have the same name. A gateway of an older version answers `UnknownOpcode`, one that finds a node of an older version
+    /// Returns a node's effective configuration, and its metrics and warnings if requested. `role` is needed only if
+    /// the name is ambiguous. An older gateway responds with `UnknownOpcode`; for an older node, the error is
     /// `UnsupportedVersion`.
     pub async fn about_node(&self, role: Option<&str>, name: &str, ask: AskAbout) -> Result<About, Error> {
         let role = role.unwrap_or_default().to_owned();

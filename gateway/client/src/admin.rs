@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::reader::Start;
 
-/// Calls that look at or change the cluster. Each is tried again on other gateways while that is safe.
+/// Administrative requests. Each is retried on other gateways as long as that is safe.
 #[derive(Clone, Debug)]
 pub struct Admin {
     pub(crate) client: Client,
@@ -53,8 +53,8 @@ impl Admin {
         self.client.cluster.call_owner(topic, partition, call).await
     }
 
-    /// Creates a topic. `partitions` 0 = the cluster's default. A call that is repeated after a lost answer finds its
-    /// own topic and succeeds. The config `esker.write.quorum` sets the replication factor.
+    /// Creates a topic. `partitions` 0 uses the cluster's default. The request is idempotent, so a retry after a lost
+    /// response succeeds. The config `esker.write.quorum` sets the replication factor.
     pub async fn create_topic(
         &self,
         name: &str,
@@ -83,24 +83,24 @@ impl Admin {
         Ok(answer.partitions)
     }
 
-    /// All topics, without their settings, in the order of their names; `internal` ones too if asked for.
+    /// Lists topics by name, without their configs. `internal` includes internal topics.
     pub async fn list_topics(&self, internal: bool) -> Result<Vec<TopicInfo>, Error> {
         Ok(self.metadata(&[], internal).await?.topics)
     }
 
-    /// One topic with settings, partitions and owners.
+    /// Returns a topic with its configs, partitions and leaders.
     pub async fn describe_topic(&self, name: &str) -> Result<TopicInfo, Error> {
         self.client.cluster.topic(name, None).await
     }
 
-    /// Gateways and topics as a gateway sees them; no names = all topics. A name that does not exist comes back
-    /// with [`TopicInfo::error`] set.
+    /// Returns gateways and topics; all topics if `topics` is empty. An unknown topic is returned with
+    /// [`TopicInfo::error`] set.
     pub async fn metadata(&self, topics: &[&str], internal: bool) -> Result<Metadata, Error> {
         let topics = topics.iter().map(|name| (*name).to_owned()).collect();
         self.client.cluster.metadata(GetMetadata { topics, internal, ..GetMetadata::default() }, None).await
     }
 
-    /// Changes settings, and the number of partitions if it is not 0. All of it happens, or nothing.
+    /// Atomically changes configs, and the number of partitions unless it is 0.
     pub async fn alter_topic(
         &self,
         name: &str,
@@ -148,7 +148,7 @@ impl Admin {
         Ok(answer.log_start)
     }
 
-    /// The offset that a start stands for, and the ends of the log.
+    /// Resolves a [`Start`] to an offset, and returns the log start and the high watermark.
     pub async fn list_offsets(&self, topic: &str, partition: u32, at: Start) -> Result<ListedOffsets, Error> {
         let request = ListOffsets { partition: name(topic, partition), at: Some(at.position()) };
         self.owner(topic, partition, Call::new("list offsets", op::CALL_LIST_OFFSETS, &request)).await
@@ -174,18 +174,18 @@ impl Admin {
         }
     }
 
-    /// Hands a partition over to the gateway with that configured name; comes back when it serves there.
+    /// Moves a partition to the named gateway. Returns when that gateway serves it.
     pub async fn move_partition(&self, topic: &str, partition: u32, to: &str) -> Result<MovedPartition, Error> {
         let request = MovePartition { partition: name(topic, partition), to: to.to_owned() };
         self.any(Call::new("move partition", op::CALL_MOVE_PARTITION, &request).once()).await
     }
 
-    /// What needs a person. A gateway of an older version answers `UnknownOpcode`.
+    /// Returns the conditions that need operator action. An older gateway responds with `UnknownOpcode`.
     pub async fn check(&self) -> Result<Checked, Error> {
         self.any(Call::new("check", op::CALL_CHECK, &Check {})).await
     }
 
-    /// Which partitions will move to another gateway, and why. A gateway of an older version answers `UnknownOpcode`.
+    /// Returns the planned partition moves and their reasons. An older gateway responds with `UnknownOpcode`.
     pub async fn plan(&self) -> Result<Plan, Error> {
         self.any(Call::new("plan", op::CALL_PLAN, &GetPlan {})).await
     }
@@ -194,7 +194,7 @@ impl Admin {
         self.any(Call::new("cluster status", op::CALL_CLUSTER_STATUS, &GetClusterStatus {})).await
     }
 
-    /// Takes a gateway out of, or with `cancel` back into, the placement of partitions.
+    /// Drains a gateway: moves its partitions away and assigns it no new ones. `cancel` ends the drain.
     pub async fn drain_gateway(&self, name: &str, cancel: bool) -> Result<Drained, Error> {
         let request = DrainNode { name: name.to_owned(), cancel };
         self.any(Call::new("drain gateway", op::CALL_DRAIN_GATEWAY, &request)).await
@@ -205,27 +205,27 @@ impl Admin {
         self.any(Call::new("drain bookie", op::CALL_DRAIN_BOOKIE, &request)).await
     }
 
-    /// Takes a gateway or bookie that will not come back off all lists.
+    /// Removes a permanently lost gateway or bookie from the cluster.
     pub async fn forget_node(&self, name: &str) -> Result<Done, Error> {
         let request = ForgetNode { name: name.to_owned() };
         self.change(Call::new("forget node", op::CALL_FORGET_NODE, &request)).await
     }
 
-    /// Gives up what can't be read of a partition whose bookies are gone for good. Loses data: ask the operator
-    /// first, twice.
+    /// Declares the unreadable records of a partition lost, after its bookies were permanently lost. This cannot be
+    /// undone: get the operator's confirmation first.
     pub async fn force_close(&self, topic: &str, partition: u32) -> Result<ForceClosed, Error> {
         let request = ForceClose { partition: name(topic, partition), accept_data_loss: true };
         self.owner(topic, partition, Call::new("force close", op::CALL_FORCE_CLOSE, &request).once()).await
     }
 
-    /// What [`Admin::force_close`] would give up.
+    /// Returns the offsets that [`Admin::force_close`] would declare lost.
     pub async fn plan_force_close(&self, topic: &str, partition: u32) -> Result<ForceClosePlan, Error> {
         let request = PlanForceClose { partition: name(topic, partition) };
         self.owner(topic, partition, Call::new("plan a force-close", op::CALL_PLAN_FORCE_CLOSE, &request)).await
     }
 
-    /// One page of names of the bucket: finds, and unless `dry_run` deletes, what nothing reaches. Go on with `after` =
-    /// the answer's `next` until that is empty.
+    /// Finds the unreferenced objects in one page of the bucket's listing, and deletes them unless `dry_run` is set.
+    /// Repeat with `after` set to the response's `next` until that is empty.
     pub async fn sweep_bucket(&self, after: &str, dry_run: bool) -> Result<SweptBucket, Error> {
         let request = SweepBucket { after: after.to_owned(), dry_run };
         self.any(Call::new("sweep the bucket", op::CALL_SWEEP_BUCKET, &request)).await

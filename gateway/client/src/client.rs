@@ -19,15 +19,15 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the first of the servers that answers and learns the map of the cluster.
+    /// Connects to the first server that responds, and loads the cluster's metadata.
     ///
     /// # Errors
-    /// [`Error::Certificate`] names the CA file to pass, [`Error::Unreachable`] tells what each server said.
+    /// [`Error::Certificate`] if the server is not trusted. [`Error::Unreachable`] has the error of each server.
     pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
         Self::with(config, None, None).await
     }
 
-    /// The same as a user, for clusters that want a login. To others it makes no difference.
+    /// Like [`Client::connect`], and authenticates with SCRAM if the listener requires it.
     ///
     /// # Errors
     /// [`Error::Refused`] with [`ErrorCode::NotAuthorized`](crate::ErrorCode::NotAuthorized) if user or password is wrong.
@@ -35,10 +35,10 @@ impl Client {
         Self::connect_by(config, Identity::Password(login)).await
     }
 
-    /// The same by a password, by tokens or by a certificate.
+    /// Like [`Client::connect`], and authenticates with a password, OAuth tokens or a client certificate.
     ///
     /// # Errors
-    /// [`Error::Refused`] with [`ErrorCode::NotAuthorized`](crate::ErrorCode::NotAuthorized) if that does not do.
+    /// [`Error::Refused`] with [`ErrorCode::NotAuthorized`](crate::ErrorCode::NotAuthorized) if authentication fails.
     pub async fn connect_by(config: ClientConfig, identity: Identity) -> Result<Self, Error> {
         Self::with(config, Some(identity), None).await
     }

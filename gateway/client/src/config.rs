@@ -3,40 +3,39 @@ use std::time::Duration;
 
 use crate::error::Error;
 
-/// How a client decides that it talks to its cluster and not to somebody else.
+/// How the client verifies the gateways' certificates.
 #[derive(Clone, Debug)]
 pub enum Trust {
     /// The cluster's CA certificate, as PEM. `esker standalone` writes it to `DATA/tls/ca.pem`.
     CaFile(PathBuf),
-    /// The same, already read.
+    /// The CA certificate's PEM text.
     CaPem(Vec<u8>),
-    /// Trust anyone. Whoever sits on the way reads and changes everything.
+    /// Skip verification. Anyone on the network path can then read and alter the traffic.
     Insecure,
 }
 
 /// How to reach a cluster.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// `host:port` of the QUIC doors of any gateways. One that answers is enough: it knows the others.
+    /// Bootstrap servers: `host:port` of the native listeners of one or more gateways.
     pub servers: Vec<String>,
     pub trust: Trust,
-    /// Shown in the gateways' logs.
+    /// The client id, for quotas, metrics and logs.
     pub name: String,
-    /// Time for one connection to come up, 100 ms..=60 s.
+    /// Timeout of one connection attempt, 100 ms..=60 s.
     pub connect_timeout: Duration,
-    /// Time for one call over all tries, 100 ms..=10 min.
+    /// Timeout of an admin request, including retries, 100 ms..=10 min.
     pub call_timeout: Duration,
-    /// Connections to each gateway, 1..=16. One connection is encrypted by one core: partitions are spread over
-    /// several so that a heavy producer can use more.
+    /// Connections per gateway, 1..=16. One core encrypts each connection, so more of them raise the throughput of a
+    /// heavy producer.
     pub connections_per_gateway: usize,
     /// Largest UDP payload that path discovery may try, 1200..=6500. Larger packets cost less; above 6500 a batch
     /// of ten no longer fits the 64 KiB of one segmentation offload.
     pub mtu_max: u16,
-    /// Bytes of one partition that a gateway sends ahead of what the reader has taken, 64 KiB..=64 MiB. One partition is read at
-    /// no more than this for each round trip: 2 MiB are 1 GB/s over 2 ms. Far readers want more; on a near network more
-    /// only lets queues build, and what waits in them has left the processors' caches when it is taken.
+    /// Receive window per partition, 64 KiB..=64 MiB. It limits throughput per round trip: 2 MiB allows 1 GB/s at 2 ms.
+    /// Raise it for high-latency links; on a local network, a larger window only adds queueing.
     pub stream_window: u32,
-    /// Let the kernel cut large writes into packets. Some middleboxes lose such bursts: then turn it off.
+    /// Use UDP segmentation offload. Turn it off if a middlebox drops packet bursts.
     pub gso: bool,
 }
 

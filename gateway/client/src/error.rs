@@ -6,18 +6,18 @@ use esker_types::error::{ErrorInfo, OwnerHint};
 use esker_types::{ErrorClass, ErrorCode, Frame, Offset};
 use esker_wire::batch::BatchError;
 
-/// An error that a gateway answered.
+/// An error response from a gateway.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("{message}")]
 pub struct RemoteError {
     /// None: a newer server sent a code that this library does not know; `class` still holds.
     pub code: Option<ErrorCode>,
     pub class: ErrorClass,
-    /// One line for a person: what is wrong and what to do.
+    /// A one-line description of the error and its remedy.
     pub message: String,
-    /// The partition's owner, if the gateway knows a better one than itself.
+    /// The partition's current leader, if the gateway knows it.
     pub owner: Option<OwnerHint>,
-    /// Wait before the next try; zero = up to the client.
+    /// Minimum backoff before a retry; zero leaves it to the client.
     pub retry_after: Duration,
     /// With `DataLoss` the lost range, with `OffsetOutOfRange` log start and high watermark.
     pub range: (Offset, Offset),
@@ -59,13 +59,13 @@ pub enum Error {
     /// The server could not prove that it belongs to the trusted cluster, or the CA can't be read. Names the file.
     #[error("{0}")]
     Certificate(String),
-    /// No gateway answered at all. Nothing was done.
+    /// No gateway responded. The request was not executed.
     #[error("no gateway answers: {0}")]
     Unreachable(String),
-    /// A gateway answered with an error.
+    /// A gateway returned an error.
     #[error("{0}")]
     Refused(RemoteError),
-    /// The answer did not come in time, or the connection was lost on the way.
+    /// The request timed out, or its connection was lost.
     #[error("{what}: {reason}{}", if *may_have_applied { " (it may have been done)" } else { "" })]
     Interrupted { what: &'static str, reason: String, may_have_applied: bool },
     /// The peer does not speak this protocol.
@@ -77,7 +77,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// What to do next, in the words of the protocol.
+    /// Whether and how the request can be retried.
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::Config(_) | Self::Certificate(_) | Self::Protocol { .. } | Self::Closed => ErrorClass::Fatal,
@@ -112,7 +112,7 @@ pub enum SendError {
         "record of {bytes} bytes is over the limit of {max} (max.message.bytes of the topic, batch_bytes of the producer)"
     )]
     TooLarge { bytes: usize, max: usize },
-    /// The gateway refused the batch for good. Not stored.
+    /// The gateway rejected the batch permanently. It is not stored.
     #[error("{0}")]
     Refused(RemoteError),
     /// No acknowledgement within the delivery time-out.
@@ -125,7 +125,7 @@ pub enum SendError {
     /// The producer was closed or dropped first.
     #[error("the producer is closed{}", if *may_be_stored { " (the record may still be stored)" } else { "" })]
     Closed { may_be_stored: bool },
-    /// The cluster can't be asked.
+    /// The cluster is unreachable.
     #[error(transparent)]
     Client(#[from] Error),
 }
@@ -157,10 +157,10 @@ pub enum ReadError {
     /// The offset is not, or no longer, in the log: choose another start.
     #[error("offset {offset} is not in the log, which holds {log_start} to {high_watermark}")]
     OutOfRange { offset: Offset, log_start: Offset, high_watermark: Offset },
-    /// Records were lost for good. Reading can go on at `to` if that is acceptable.
+    /// Records are permanently lost. Reading can continue at `to` if that is acceptable.
     #[error("records {from} to {to} (exclusive) are lost for good; read on from {to} if that is acceptable")]
     DataLoss { from: Offset, to: Offset },
-    /// What came does not verify, or leaves out offsets. Nothing of it was handed out.
+    /// The received data failed its checksum or skipped offsets. None of it was returned.
     #[error("at offset {offset}: {reason}")]
     Corrupt { offset: Offset, reason: String },
     #[error("{0}")]

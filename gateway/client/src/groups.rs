@@ -71,8 +71,8 @@ impl Admin {
         }
     }
 
-    /// Sets a group's offsets, all or none. Refused with [`ErrorCode::GroupNotEmpty`] while the group has members. A group
-    /// that does not exist comes into being.
+    /// Atomically resets a group's offsets, and creates the group if it does not exist. Fails with
+    /// [`ErrorCode::GroupNotEmpty`] while the group has members.
     pub async fn reset_offsets(&self, group: &str, offsets: Vec<CommittedOffset>) -> Result<Done, Error> {
         let request = ResetOffsets { group: group.to_owned(), offsets };
         self.ask_coordinator_of(group, Call::new("reset offsets", op::CALL_RESET_OFFSETS, &request)).await

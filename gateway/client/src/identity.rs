@@ -2,14 +2,14 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// Who a client is to a cluster that wants to know.
+/// The client's credentials.
 #[derive(Clone, Debug)]
 pub enum Identity {
-    /// By a password, which is proved and never sent.
+    /// SCRAM authentication. The password is never sent.
     Password(Login),
-    /// By the tokens of an identity provider.
+    /// OAuth authentication.
     Tokens(Tokens),
-    /// By a certificate: its chain and its key, PEM.
+    /// Mutual TLS, with a certificate chain and its private key (PEM).
     Certificate { chain: PathBuf, key: PathBuf },
 }
 
@@ -27,7 +27,7 @@ impl std::fmt::Debug for Login {
 
 type Asking = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
 
-/// Where tokens come from: asked for each connection, and again before the last one is over.
+/// A source of OAuth tokens. It is called for each connection, and again before a token expires.
 #[derive(Clone)]
 pub struct Tokens {
     ask: Arc<dyn Fn() -> Asking + Send + Sync>,
@@ -40,7 +40,7 @@ impl std::fmt::Debug for Tokens {
 }
 
 impl Tokens {
-    /// `ask` gives a token, or why there is none.
+    /// `ask` returns a token, or an error message.
     pub fn new<Ask, Asked>(ask: Ask) -> Self
     where
         Ask: Fn() -> Asked + Send + Sync + 'static,
@@ -49,7 +49,7 @@ impl Tokens {
         Self { ask: Arc::new(move || Box::pin(ask())) }
     }
 
-    /// The one that is in a file, whoever renews it there.
+    /// Reads the token from a file each time, so that another process can renew it.
     pub fn in_file(path: impl Into<PathBuf>) -> Self {
         let path = path.into();
         Self::new(move || {

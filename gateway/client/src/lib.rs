@@ -23,9 +23,8 @@
 //! # }
 //! ```
 //!
-//! Every error tells by [`ErrorClass`] what to do next: repeat, look elsewhere, give up, or accept that the outcome is
-//! unknown. The library does the first two by itself until a time-out is reached, so an error that comes out of it
-//! is for the caller to decide. See [`Error`], [`SendError`] and [`ReadError`].
+//! Every error has an [`ErrorClass`]: retry, refresh metadata, fatal, or unknown outcome. The library handles the first
+//! two until its timeout, and returns the rest to the caller. See [`Error`], [`SendError`] and [`ReadError`].
 
 mod about;
 mod admin;

@@ -15,8 +15,7 @@ const REBALANCE_MS: u32 = 60_000;
 const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
 
-/// A member of a consumer group. It reads what it is assigned, commits how far it has come, and tells in time that it
-/// lives:
+/// A member of a consumer group. The caller reads the assigned partitions, commits offsets and sends heartbeats:
 ///
 /// ```no_run
 /// # async fn example(client: esker_client::Client) -> Result<(), esker_client::Error> {
@@ -45,7 +44,7 @@ pub struct Member {
 pub type Held = BTreeSet<(String, u32)>;
 
 impl Client {
-    /// One that joins `group` with its first [`Member::beat`].
+    /// Creates a member, which joins `group` with its first [`Member::beat`].
     pub fn member<T: Into<String>>(&self, group: &str, topics: impl IntoIterator<Item = T>) -> Member {
         Member {
             admin: self.admin(),
@@ -59,15 +58,16 @@ impl Client {
 }
 
 impl Member {
-    /// When the next [`Member::beat`] is due. Who is silent for much longer is taken for dead.
+    /// The heartbeat interval. A member that misses heartbeats for the session timeout is removed from the group.
     pub fn interval(&self) -> Duration {
         self.interval
     }
 
-    /// Says that the member lives and which partitions it reads, and answers which it may read. What it holds beyond
-    /// that it has to let go, and to beat again: nobody else gets it before.
+    /// Sends a heartbeat with the partitions that the member holds, and returns its assignment. The member must release
+    /// partitions that are no longer assigned and send another heartbeat: only then are they reassigned.
     ///
-    /// None: the group went on without this member. It has to let go of everything, and joins anew with its next beat.
+    /// `None`: the member was removed from the group. It must release all partitions, and rejoins with its next
+    /// heartbeat.
     pub async fn beat(&mut self, held: &Held) -> Result<Option<Held>, Error> {
         let nothing = Held::new();
         let held = if self.epoch == JOIN { &nothing } else { held };
@@ -86,7 +86,7 @@ impl Member {
         Ok(Some(each.collect()))
     }
 
-    /// Stores where the group goes on after this member. False: the group went on without it, and nothing was stored.
+    /// Commits offsets. Returns `false`, and commits nothing, if the member was removed from the group.
     pub async fn commit(&self, offsets: Vec<CommittedOffset>) -> Result<bool, Error> {
         let request = self.to_commit(offsets);
         let call = Call::new("commit offsets", op::CALL_COMMIT_OFFSETS, &request);
@@ -101,7 +101,7 @@ impl Member {
         CommitOffsets { group: self.group.clone(), member: self.id.clone(), epoch: self.epoch, offsets }
     }
 
-    /// Lets others have what it held at once.
+    /// Leaves the group, so that the member's partitions are reassigned at once.
     pub async fn leave(mut self) -> Result<(), Error> {
         self.leave_in_place().await
     }

@@ -8,7 +8,7 @@ use crate::call::Call;
 use crate::error::Error;
 
 impl Admin {
-    /// Segments of one partition from number `n` on, one answer's worth: some 2,000. `next` is set if there are more.
+    /// Returns one page of a partition's segments, about 2,000, from number `n` on. `next` is set if there are more.
     pub async fn segments_from(&self, topic: &str, partition: u32, n: u64) -> Result<ListedSegments, Error> {
         let from = Some(SegmentCursor { partition, n });
         let request = ListSegments { topic: topic.to_owned(), partition: Some(partition), from };

@@ -57,7 +57,7 @@ struct Inner {
 }
 
 impl Client {
-    /// A producer. Nothing is asked of the cluster before the first record.
+    /// Creates a producer. It sends no request before the first record.
     ///
     /// # Errors
     /// [`Error::Config`] names the setting that is out of range.
@@ -79,11 +79,11 @@ impl Client {
 }
 
 impl Producer {
-    /// Hands over a record. Comes back when it has its place in a batch, which takes as long as the buffer is full;
-    /// the [`Delivery`] comes true when it is stored.
+    /// Adds a record to a batch, waiting while the buffer is full. The returned [`Delivery`] resolves when the record
+    /// is stored.
     ///
-    /// `partition` None: by the hash of the key as Kafka has it, without a key whole batches to one partition after
-    /// another.
+    /// If `partition` is `None`, the key's hash selects it, as in Kafka. Records without a key fill one batch per
+    /// partition in turn.
     ///
     /// Cancel safe: a `send` that was dropped has sent nothing.
     pub async fn send(&self, topic: &str, partition: Option<u32>, record: Record) -> Result<Delivery, SendError> {
@@ -127,7 +127,8 @@ impl Producer {
         }
     }
 
-    /// Waits until everything sent so far is settled, without lingering. Failures show in the deliveries.
+    /// Sends all buffered records without lingering, and waits for their outcome. Failures are reported by the
+    /// deliveries.
     pub async fn flush(&self) {
         let accumulators = self.inner.shared.accumulators();
         let newest: Vec<_> = accumulators.iter().filter_map(|accumulator| accumulator.hurry()).collect();
@@ -137,7 +138,7 @@ impl Producer {
         }
     }
 
-    /// Sends what there is, then stops. Later calls of `send` fail, also those of clones.
+    /// Flushes, then closes the producer. Later calls of `send` fail, on clones too.
     pub async fn close(&self) {
         self.inner.tasks.close();
         for accumulator in self.inner.shared.accumulators() {

@@ -36,7 +36,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub enum Start {
     /// The oldest record there is.
     Earliest,
-    /// Only what comes from now on.
+    /// Only records that are produced from now on.
     Latest,
     Offset(Offset),
     /// The first record dated at or after this many milliseconds since the epoch.
@@ -60,14 +60,13 @@ pub struct ReaderConfig {
     pub start: Start,
     /// Stop before this offset.
     pub end: Option<Offset>,
-    /// Go on behind ranges that were lost for good instead of ending with [`ReadError::DataLoss`].
+    /// Skip permanently lost ranges instead of failing with [`ReadError::DataLoss`].
     pub skip_lost: bool,
     /// Bytes of one push, 1 KiB..=16 MiB.
     pub push_bytes: u32,
-    /// Address of a gateway to read closed segments from, whoever owns the partition: one in the same zone, say. The owner
-    /// serves the rest.
+    /// Address of a gateway to read closed segments from, for example one in the same zone. The leader serves the rest.
     pub near: Option<String>,
-    /// Closed segments are read here, as long as that goes well; gateways serve the rest.
+    /// Read closed segments directly from this source. Gateways serve the rest, and take over if it fails.
     pub history: Option<Arc<dyn History>>,
     pub decode: DecodeLimits,
 }
@@ -86,8 +85,8 @@ impl ReaderConfig {
     }
 }
 
-/// Reads one partition in order, each record once, over reconnects and moves of the partition. Transactions are seen whole or not
-/// at all, unless [`Reader::read_uncommitted`] was called.
+/// Consumes one partition in order, without duplicates, across reconnects and changes of leader. The isolation level is
+/// `read_committed` unless [`Reader::read_uncommitted`] is called.
 #[derive(Debug)]
 pub struct Reader {
     client: Client,
@@ -123,7 +122,7 @@ struct Stream {
 }
 
 impl Client {
-    /// Reads `partition` of `topic`. Nothing is asked before the first [`Reader::next`].
+    /// Creates a reader for one partition. It sends no request before the first [`Reader::next`].
     pub fn reader(&self, topic: &str, partition: u32, start: Start) -> Reader {
         self.reader_with(topic, partition, ReaderConfig::new(start))
     }
@@ -205,29 +204,28 @@ impl Reader {
         self.next
     }
 
-    /// Also gives records of transactions that are under way or were taken back. For a reader that was not asked anything yet.
+    /// Also return the records of open and aborted transactions. Call it before the first read.
     pub fn read_uncommitted(&mut self) {
         self.uncommitted = true;
     }
 
-    /// Offset behind the last readable record as last heard, exclusive; -1 before the first answer. A reader that reaches it
-    /// behind the last record, because a transaction or a gap ended there, gets a [`Fetched`] of no records.
+    /// The offset after the last readable record, as last reported; -1 before the first response. If the reader reaches
+    /// it by skipping a transaction marker or a gap, it gets an empty [`Fetched`].
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// As last heard; -1 before the first answer.
+    /// The log start offset, as last reported; -1 before the first response.
     pub fn log_start(&self) -> Offset {
         self.log_start
     }
 
-    /// Stops before `end` instead of where it was told to.
+    /// Changes the offset before which the reader stops.
     pub fn set_end(&mut self, end: Option<Offset>) {
         self.config.end = end;
     }
 
-    /// Ranges that were skipped because they are lost for good, since the last call. Only with
-    /// [`ReaderConfig::skip_lost`].
+    /// Returns the lost ranges that were skipped since the last call. Requires [`ReaderConfig::skip_lost`].
     pub fn take_lost(&mut self) -> Vec<OffsetRange> {
         std::mem::take(&mut self.lost)
     }

@@ -9,34 +9,34 @@ use crate::call::Call;
 use crate::error::Error;
 use crate::login::credentials;
 
-/// What is to change of a user; what is not said stays.
+/// Changes to a user. Fields that are `None` stay unchanged.
 #[derive(Clone, Debug, Default)]
 pub struct UserChange {
     pub password: Option<String>,
-    /// May do everything.
+    /// Whether the user is a superuser.
     pub admin: Option<bool>,
-    /// Can't log in.
+    /// Whether the user is disabled.
     pub disabled: Option<bool>,
-    /// Ends what the user has open.
+    /// Closes the user's connections.
     pub log_out: bool,
 }
 
-/// Where a user belongs; what is not said stays.
+/// A user's tenant and user groups. Fields that are `None` stay unchanged.
 #[derive(Clone, Debug, Default)]
 pub struct Membership {
-    /// Empty: to nobody in particular any more.
+    /// The user's tenant. Empty: none.
     pub tenant: Option<String>,
-    /// In place of those it had.
+    /// Replaces the user's groups.
     pub groups: Option<Vec<String>>,
 }
 
 impl Admin {
-    /// Makes a user, or changes one.
+    /// Creates or changes a user.
     pub async fn alter_user(&self, name: &str, change: &UserChange) -> Result<Done, Error> {
         self.alter_member(name, change, &Membership::default()).await
     }
 
-    /// The same with where the user belongs.
+    /// Like [`Admin::alter_user`], and also sets the tenant and user groups.
     pub async fn alter_member(&self, name: &str, change: &UserChange, at: &Membership) -> Result<Done, Error> {
         let credentials = change.password.as_deref().map(credentials).transpose()?.unwrap_or_default();
         let UserChange { admin, disabled, log_out, .. } = *change;
@@ -47,7 +47,7 @@ impl Admin {
         self.change(Call::new("alter user", op::CALL_ALTER_USER, &request)).await
     }
 
-    /// The user is out at once. Rules that name it stay.
+    /// Deletes a user and closes its connections. ACLs that name the user remain.
     pub async fn delete_user(&self, name: &str) -> Result<Done, Error> {
         let request = AlterUser { name: name.to_owned(), delete: true, ..AlterUser::default() };
         self.change(Call::new("delete user", op::CALL_ALTER_USER, &request)).await
@@ -66,12 +66,12 @@ impl Admin {
         }
     }
 
-    /// One that is there already stays as it is.
+    /// Creates ACLs. An existing ACL is left unchanged.
     pub async fn create_acls(&self, acls: Vec<AclInfo>) -> Result<Done, Error> {
         self.change(Call::new("create rules", op::CALL_CREATE_ACLS, &CreateAcls { acls })).await
     }
 
-    /// Rules that have all that `filter` gives.
+    /// Lists the ACLs that match `filter`.
     pub async fn list_acls(&self, filter: &FilterAcls) -> Result<Vec<AclInfo>, Error> {
         let mut acls = Vec::new();
         loop {
@@ -84,7 +84,7 @@ impl Admin {
         }
     }
 
-    /// What the rates of a quota are to be; those that are not named stay.
+    /// Sets the given rates of a quota. Other rates stay unchanged.
     pub async fn alter_quota(&self, quota: QuotaInfo) -> Result<Done, Error> {
         self.change(Call::new("alter quota", op::CALL_ALTER_QUOTA, &AlterQuota { quota: Some(quota) })).await
     }
@@ -101,7 +101,7 @@ impl Admin {
         }
     }
 
-    /// Gives those that are gone, or the first 500 of them.
+    /// Deletes the ACLs that match `filter`, and returns the first 500 of them.
     pub async fn delete_acls(&self, filter: &FilterAcls) -> Result<Vec<AclInfo>, Error> {
         let gone: ListedAcls = self.any(Call::new("delete rules", op::CALL_DELETE_ACLS, filter)).await?;
         Ok(gone.acls)

@@ -37,22 +37,22 @@ impl Default for TransactionConfig {
 /// Why a transaction did not commit.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum TransactionError {
-    /// Something of it could not be stored, and so nothing of it counts. Begin again.
+    /// A record could not be stored, so the transaction was aborted. Begin a new one.
     #[error("the transaction was taken back: {0}")]
     TakenBack(SendError),
-    /// Another producer has taken the transactional id over, or the transaction was open for longer than its time-out. Nothing of it
-    /// counts, and this producer can do no more.
+    /// Another producer has the transactional id, or the transaction timed out. The transaction is aborted, and this
+    /// producer cannot be used any more.
     #[error("{0}")]
     Fenced(String),
-    /// No answer came in time: it counts as a whole, or not at all. The next transaction begins when that is settled.
+    /// The commit timed out: the transaction is either committed or aborted. The next one begins when that is resolved.
     #[error("whether the transaction counts is not known: {0}")]
     Unknown(Error),
-    /// The cluster can't be asked, or refuses. Nothing of it counts.
+    /// The cluster is unreachable or rejected the request. The transaction is not committed.
     #[error(transparent)]
     Client(Error),
 }
 
-/// Writes transactions, one after another, under a name that it alone has: whoever takes the same name later shuts it out.
+/// Produces transactions, one at a time. A later producer with the same transactional id fences this one.
 ///
 /// ```no_run
 /// # async fn example(client: esker_client::Client, member: esker_client::Member) -> Result<(), Box<dyn std::error::Error>> {
@@ -91,7 +91,7 @@ enum State {
     Fenced,
 }
 
-/// A transaction that is open. One that is dropped is taken back.
+/// An open transaction. Dropping it aborts it.
 #[derive(Debug)]
 #[must_use = "a transaction that is dropped is taken back"]
 pub struct Transaction<'a> {
@@ -102,7 +102,8 @@ pub struct Transaction<'a> {
 }
 
 impl Client {
-    /// Takes the transactional id over. What whoever had it before left open is taken back.
+    /// Creates a transactional producer. It fences earlier producers with this transactional id, and aborts their open
+    /// transaction.
     ///
     /// # Errors
     /// [`Error::Config`] names the setting that is out of range.
@@ -125,7 +126,7 @@ impl Client {
 }
 
 impl TransactionalProducer {
-    /// Begins a transaction. One that was dropped before its end is taken back first.
+    /// Begins a transaction. A previous transaction that was dropped is aborted first.
     pub async fn begin(&mut self) -> Result<Transaction<'_>, TransactionError> {
         if let State::Open(_) = self.state {
             self.end(false).await?;
@@ -140,7 +141,7 @@ impl TransactionalProducer {
         Ok(Transaction { of: self, offsets: false, failure: None })
     }
 
-    /// Takes back what is open, and stops.
+    /// Aborts any open transaction, and closes the producer.
     pub async fn close(mut self) {
         if let State::Open(_) = self.state {
             // If that fails, the transaction's time-out does it.
@@ -224,12 +225,12 @@ impl Transaction<'_> {
         self.of.producer.send(topic, partition, record).await
     }
 
-    /// Stores where the member's group goes on, if the transaction commits.
+    /// Commits offsets of the member's group as part of the transaction.
     pub async fn commit_offsets(&mut self, member: &Member, offsets: Vec<CommittedOffset>) -> Result<(), Error> {
         self.pend(member.to_commit(offsets)).await
     }
 
-    /// The same for a group without members, whose readers choose their partitions themselves.
+    /// Like [`Transaction::commit_offsets`], for a group without members, whose consumers assign partitions manually.
     pub async fn commit_offsets_of(&mut self, group: &str, offsets: Vec<CommittedOffset>) -> Result<(), Error> {
         let (group, member) = (group.to_owned(), String::new());
         self.pend(CommitOffsets { group, member, epoch: NO_MEMBER, offsets }).await
@@ -262,7 +263,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Waits until all of it is stored, and makes it count. If that is not to be, all of it is taken back.
+    /// Flushes the transaction's records and commits it. If a record fails, the transaction is aborted.
     pub async fn commit(mut self) -> Result<(), TransactionError> {
         self.of.producer.flush().await;
         let ongoing = &self.of.ongoing;
@@ -277,7 +278,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Takes all of it back.
+    /// Aborts the transaction.
     pub async fn abort(mut self) -> Result<(), TransactionError> {
         if self.of.ongoing.is_empty() && !self.offsets { self.nothing() } else { self.of.end(false).await }
     }

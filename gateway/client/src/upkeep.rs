@@ -8,7 +8,7 @@ use crate::call::Call;
 use crate::error::Error;
 
 impl Admin {
-    /// Gives up the disk of a bookie that is down: see [`ReplaceBookie`].
+    /// Declares the disk of a stopped bookie lost; see [`ReplaceBookie`].
     pub async fn replace_bookie(&self, name: &str, force: bool) -> Result<Done, Error> {
         let request = ReplaceBookie { name: name.to_owned(), force };
         self.change(Call::new("replace a bookie's disk", op::CALL_REPLACE_BOOKIE, &request).once()).await
@@ -18,7 +18,8 @@ impl Admin {
         self.any(Call::new("list voters", op::CALL_LIST_VOTERS, &ListVoters {})).await
     }
 
-    /// Comes back when the metadata node at `address` has caught up, which may take longer than the usual `call_timeout`.
+    /// Adds the metadata node at `address` to the quorum. Returns when it has caught up, which can take longer than
+    /// `call_timeout`.
     pub async fn add_voter(&self, address: &str) -> Result<ListedVoters, Error> {
         self.any(Call::new("add a voter", op::CALL_ADD_VOTER, &AddVoter { address: address.to_owned() }).once()).await
     }
@@ -28,7 +29,7 @@ impl Admin {
         self.any(Call::new("remove a voter", op::CALL_REMOVE_VOTER, &request).once()).await
     }
 
-    /// Ends an upgrade: older versions can't be started after it.
+    /// Finalizes an upgrade. Older releases cannot start afterwards.
     pub async fn finalize(&self, version_min: u32) -> Result<Finalized, Error> {
         self.any(Call::new("finalize", op::CALL_FINALIZE, &Finalize { version_min })).await
     }

@@ -6,7 +6,7 @@ use crate::call::Call;
 use crate::error::Error;
 
 impl Admin {
-    /// What each topic costs in a month, in the order of their names. A gateway of an older version answers `UnknownOpcode`.
+    /// Returns each topic's estimated monthly cost, by name. An older gateway responds with `UnknownOpcode`.
     pub async fn bill(&self) -> Result<Bill, Error> {
         let (mut request, mut rows) = (GetBill::default(), Vec::new());
         loop {
@@ -19,8 +19,8 @@ impl Admin {
         }
     }
 
-    /// Who makes the traffic now, and how much topics take up; with `internal` also those that the cluster keeps for itself. All
-    /// rows, in the order of their names. A gateway of an older version answers `UnknownOpcode`.
+    /// Returns current throughput and topic sizes, by name. `internal` includes internal topics. An older gateway
+    /// responds with `UnknownOpcode`.
     pub async fn usage(&self, by: UsageBy, internal: bool) -> Result<Usage, Error> {
         let mut request = GetUsage { by: by as i32, internal, after: None };
         let mut whole = Usage::default();

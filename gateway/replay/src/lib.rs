@@ -32,7 +32,7 @@ use esker_types::units::ByteCount;
 use esker_types::{ClusterId, EntryKind, PartitionId, SegmentId};
 use esker_wire::native::{Located, StoredSegment};
 
-/// A cluster's bucket. Readers that share one share its bound.
+/// A cluster's bucket. Readers that share it also share its rate limit.
 #[derive(Clone, Debug)]
 pub struct Bucket {
     cluster: ClusterId,
@@ -40,11 +40,11 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Opens the bucket at `url`, with credentials from the environment. Its readers together take at most `bytes_per_second` from
-    /// it, 0 for no bound.
+    /// Opens the bucket at `url`, with credentials from the environment. `bytes_per_second` limits all its readers
+    /// together; 0 is unlimited.
     ///
     /// # Errors
-    /// One line that tells a wrong URL, an unreachable store, a missing bucket and missing permission apart.
+    /// The message distinguishes an invalid URL, an unreachable store, a missing bucket and a missing permission.
     pub async fn open(url: &str, bytes_per_second: ByteCount) -> Result<Self, Error> {
         let location = Location::parse(url)?;
         if let Location::File { dir } = &location

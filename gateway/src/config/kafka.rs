@@ -7,67 +7,67 @@ use serde::{Deserialize, Serialize};
 use super::access::{Mechanism, Rights};
 use super::{KAFKA, ListenerConfig};
 
-/// The door for Kafka clients.
+/// The listener for the Kafka API.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct KafkaConfig {
-    /// TCP address of the door. Port 0 takes a free one. Empty: this gateway has no door for Kafka clients.
+    /// Listen address (TCP). Port 0 selects a free port. Empty: the Kafka API is disabled.
     #[schemars(extend("rank" = "operator"))]
     pub listen: String,
-    /// `host:port` under which clients reach the door: they are told it and come back to it, so it must work from where they
-    /// are. Empty: the address bound.
+    /// `host:port` that is advertised to clients, which must be able to reach it (Kafka's `advertised.listeners`).
+    /// Empty: the listen address.
     #[schemars(extend("rank" = "operator"))]
     pub advertised: String,
-    /// Certificate chain, PEM. With it and `key` the door speaks TLS only; without both it is not encrypted.
+    /// Server certificate chain (PEM). With it and `key`, the listener accepts only TLS. Without them it is plaintext.
     #[schemars(extend("rank" = "operator"))]
     pub cert: PathBuf,
-    /// Private key of the certificate, PEM.
+    /// Private key of `cert` (PEM).
     #[schemars(extend("rank" = "operator"))]
     pub key: PathBuf,
-    /// Authorities, PEM. Set: every client must show a certificate of one of them.
+    /// CA certificates (PEM) for mutual TLS. If set, every client must present a certificate from one of them.
     pub client_ca: PathBuf,
-    /// How a certificate's subject becomes a user's name, as Kafka's `ssl.principal.mapping.rules`: the first of the rules
-    /// `RULE:pattern/replacement/`, with `L` or `U` behind it, that fits; `DEFAULT` takes the subject as it is.
+    /// Rules that map a certificate's subject to a user name (Kafka's `ssl.principal.mapping.rules`). The first
+    /// matching `RULE:pattern/replacement/[L|U]` applies; `DEFAULT` keeps the subject.
     pub principal: Vec<String>,
-    /// How clients log in: `scram-sha-256`, `scram-sha-512`, and with TLS `plain` and `oauthbearer`. Empty: nobody does.
+    /// SASL mechanisms that this listener accepts: `scram-sha-256`, `scram-sha-512`, and with TLS also `plain` and
+    /// `oauthbearer`. Empty: SASL is off.
     #[schemars(extend("rank" = "operator"))]
     pub login: Vec<Mechanism>,
-    /// A client must log in again within this time, on the same connection. 0: never.
+    /// Clients must reauthenticate within this time (Kafka's `connections.max.reauth.ms`). 0: never.
     pub login_lifetime: Interval,
-    /// Who may do what: `rules`, `observe` or `all`. `auto` is `rules` with a login or `client-ca`, else `all`.
+    /// Authorization mode. `rules` enforces ACLs, `observe` only counts denials, and `all` allows everything. `auto` is
+    /// `rules` if `login` or `client-ca` is set, and otherwise `all`.
     pub rights: Rights,
-    /// Connections at once. A client keeps one to each gateway, or a few.
+    /// Maximum number of connections (Kafka's `max.connections`).
     pub connections_max: u32,
-    /// Connections at once from one address, so that one host that leaks connections does not lock out the others.
+    /// Maximum number of connections per IP address (Kafka's `max.connections.per.ip`).
     #[schemars(extend("rank" = "operator"))]
     pub connections_per_address: u32,
-    /// Largest request. Kafka's own bound; a client that announces more is cut off before anything is kept for it.
+    /// Maximum request size (Kafka's `socket.request.max.bytes`). A larger request closes the connection.
     pub request_bytes_max: ByteCount,
-    /// Bytes of requests of one connection that are read and not yet answered. When reached, the connection is not read,
-    /// and TCP makes the client wait; one request may be larger.
+    /// Maximum bytes of requests in flight per connection. At the limit, the gateway stops reading from it. A single
+    /// request can exceed it.
     pub connection_inflight: ByteCount,
-    /// The same for all connections together: bounds the memory that requests take.
+    /// Maximum bytes of requests in flight on all connections together.
     pub total_inflight: ByteCount,
-    /// Memory that requests of all connections take from when they are decoded until they are answered: up to some twenty times
-    /// their length. Enough for 2,000 consumers that wait for 1,000 partitions each. When reached, connections are not read;
-    /// one small request of each always gets in, and one request may be larger.
+    /// Maximum memory of all decoded requests in flight; a request decodes to up to 20 times its size. The default fits
+    /// 2,000 consumers of 1,000 partitions each. At the limit, each connection can still send one small request.
     pub total_decoded: ByteCount,
-    /// Requests of one connection that are read and not yet answered. Clients send up to 5; more only waits in memory.
+    /// Maximum number of requests in flight per connection. Clients normally send up to 5.
     pub pipeline: u32,
-    /// A new connection (its TLS handshake included) whose first request has not come by then is closed.
+    /// A new connection is closed if it has not completed the TLS handshake and sent a request within this time.
     pub first_request_timeout: Interval,
-    /// A request of which a part has come must come whole by then: a client that stops in the middle holds memory.
+    /// A partly received request must be complete within this time, or the connection is closed.
     pub request_timeout: Interval,
-    /// A client that takes no byte of an answer for so long is closed.
+    /// A connection is closed if its client reads nothing of a response for this long.
     pub write_timeout: Interval,
-    /// A connection without requests is closed after so long, as Kafka does (`connections.max.idle.ms`).
+    /// An idle connection is closed after this time (Kafka's `connections.max.idle.ms`).
     pub idle_timeout: Interval,
-    /// Record bytes in one answer to a fetch, whatever the client asks for. Kafka's `fetch.max.bytes`.
+    /// Maximum record bytes in one fetch response, whatever the client requests (Kafka's `fetch.max.bytes`).
     pub fetch_bytes_max: ByteCount,
-    /// Record bytes in all answers to fetches that are being made or sent. When short, answers get smaller, down to one
-    /// batch: slow readers cost the others speed, not memory.
+    /// Maximum record bytes in all unsent fetch responses. Near the limit, responses shrink, down to one batch.
     pub fetch_total: ByteCount,
-    /// Longest wait of a fetch for data. Clients ask for half a second.
+    /// Upper limit for a consumer's `fetch.max.wait.ms`.
     pub fetch_wait_max: Interval,
     /// Memory for incremental fetch sessions, about 400 bytes a partition. One session may take a quarter of it. A client that gets no
     /// session sends full fetch requests. 0 disables sessions.

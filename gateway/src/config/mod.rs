@@ -33,40 +33,40 @@ pub use prices::PricesConfig;
 pub use tokens::TokensConfig;
 pub use transactions::TransactionsConfig;
 
-/// A broker: its doors, its identity, and the memory it may use.
+/// The gateway (broker): identity, listeners and memory.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Name of this node in the cluster. Metadata maps it to a number; a second process under one name is refused.
+    /// Unique name of this node in the cluster. A second process with the same name is rejected.
     #[schemars(extend("rank" = "operator"))]
     pub node_name: String,
-    /// Failure domain, such as an availability zone or a rack. Shown to clients. Empty: none.
+    /// Availability zone or rack. Kafka clients see it as `broker.rack`. Empty: none.
     #[schemars(extend("rank" = "operator"))]
     pub zone: String,
-    /// The door for native clients.
+    /// The listener for the native API (QUIC).
     pub quic: QuicConfig,
-    /// The door for Kafka clients.
+    /// The listener for the Kafka API.
     pub kafka: KafkaConfig,
-    /// More addresses for Kafka clients, by name: for those inside and those outside of a network, say. Limits are `kafka`'s, for all
-    /// together.
+    /// Additional Kafka listeners by name, for example for external clients. Each takes the keys `listen`,
+    /// `advertised`, `cert`, `key`, `client-ca`, `principal`, `login`, `login-lifetime` and `rights` of
+    /// `gateway.kafka`, and shares its limits.
     pub listeners: BTreeMap<String, ListenerConfig>,
-    /// Logins by the tokens of an identity provider.
+    /// OAuth authentication.
     pub tokens: TokensConfig,
     /// Start without authentication and ACLs although the cluster was restored from one that had them. Default: false.
     pub allow_open: bool,
-    /// Pages for people.
+    /// The web console.
     pub console: ConsoleConfig,
-    /// The port for other nodes: moves and state transfers.
+    /// The listener for other nodes.
     pub internal: InternalConfig,
-    /// Tasks that own partitions; each partition belongs to one. 0 = one per core, which is what fits.
+    /// Number of shard tasks; each partition belongs to one. 0: one per core.
     pub shards: u32,
-    /// Recent entries of all partitions kept for readers. Should hold the seconds by which tailing readers lag.
-    /// If not set: 1/16 of the machine's or container's memory, from 32MiB to 256MiB.
+    /// Memory for the newest records of all partitions. It should cover the usual lag of live consumers.
     #[schemars(extend("rank" = "operator"))]
     pub tail_cache: ByteCount,
-    /// How appends are bounded and timed.
+    /// Limits and timeouts for produce requests.
     pub append: AppendConfig,
-    /// How reads are bounded.
+    /// Limits and timeouts for reads.
     pub read: ReadConfig,
     /// Consumer groups.
     pub groups: GroupsConfig,
@@ -75,81 +75,83 @@ pub struct Config {
     /// Does nothing: `metadata.session-ttl` of the metadata nodes says how long a session lasts without renewal, for all nodes
     /// alike.
     pub session_ttl: Interval,
-    /// Longest time that a graceful stop spends on handing partitions to other gateways.
+    /// Maximum time that a graceful shutdown spends on handing partitions to other gateways.
     pub drain_timeout: Interval,
-    /// Old segments in a bucket.
+    /// Tiered storage.
     pub objects: ObjectsConfig,
-    /// What the cloud charges.
+    /// Prices for `esker cluster bill`.
     pub prices: PricesConfig,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct QuicConfig {
-    /// UDP address of the door. Port 0 takes a free one.
+    /// Listen address (UDP). Port 0 selects a free port.
     #[schemars(extend("rank" = "operator"))]
     pub listen: String,
-    /// How clients log in, `esker` itself too: `scram-sha-256`, `scram-sha-512`, `oauthbearer`. Empty: nobody does.
+    /// SASL mechanisms that this listener accepts, also from the CLI: `scram-sha-256`, `scram-sha-512`, `oauthbearer`.
+    /// Empty: SASL is off.
     #[schemars(extend("rank" = "operator"))]
     pub login: Vec<Mechanism>,
-    /// A client must log in again within this time, on the same connection. 0: never.
+    /// Clients must reauthenticate within this time (Kafka's `connections.max.reauth.ms`). 0: never.
     pub login_lifetime: Interval,
-    /// Authorities of clients' certificates, PEM: who shows one is who it says, without a login. Without a `login` every client
-    /// must show one. Admins' certificates of the cluster's own authority (`esker tls issue --role admin`) are good anyway.
+    /// CA certificates (PEM) for mutual TLS. A client certificate replaces SASL, and is required if `login` is empty.
+    /// The cluster's admin certificates are always accepted.
     pub client_ca: PathBuf,
-    /// How a certificate's subject becomes a user's name, as `kafka.principal`.
+    /// Rules that map a certificate's subject to a user name, as in `gateway.kafka.principal`.
     pub principal: Vec<String>,
-    /// Who may do what: `rules`, `observe` or `all`. `auto` is `rules` with a login or `client-ca`, else `all`.
+    /// Authorization mode. `rules` enforces ACLs, `observe` only counts denials, and `all` allows everything. `auto` is
+    /// `rules` if `login` or `client-ca` is set, and otherwise `all`.
     pub rights: Rights,
-    /// `host:port` under which clients reach the door, in order of preference. Empty: the address bound.
+    /// `host:port` addresses that are advertised to clients, in order of preference. Empty: the listen address.
     #[schemars(extend("rank" = "operator"))]
     pub advertised: Vec<String>,
-    /// Certificate chain, PEM. QUIC is always encrypted. Left out, and without the default file: that of `node.tls`, with its key.
+    /// Server certificate chain (PEM); QUIC is always encrypted. If it is unset and the default file does not exist,
+    /// the certificate and key of `node.tls` are used.
     #[schemars(extend("rank" = "operator"))]
     pub cert: PathBuf,
-    /// Private key of the certificate, PEM.
+    /// Private key of `cert` (PEM).
     #[schemars(extend("rank" = "operator"))]
     pub key: PathBuf,
-    /// Connections at once. Each may use up to `connection-window` + `ingress-per-connection` of memory when its
-    /// client misbehaves, so the product is the worst case of the door.
+    /// Maximum number of connections. In the worst case, each uses `connection-window` + `ingress-per-connection` of
+    /// memory.
     #[schemars(extend("rank" = "operator"))]
     pub connections_max: u32,
-    /// Streams that one connection may have open: one per partition produced to or read from, and a few calls. Memory is taken as
-    /// they come.
+    /// Maximum open streams per connection. A client uses one per partition that it produces to or consumes from.
     pub streams_max: u32,
-    /// Bytes that a client may send on a stream before we have read them. 4 MiB keeps a fast stream busy over a
-    /// network of a few milliseconds; larger windows only let queues build.
+    /// Receive window of a stream. 4 MiB saturates a network with a few milliseconds of latency.
     pub stream_window: ByteCount,
-    /// The same for all streams of a connection together: bounds what one client can make us buffer.
+    /// Receive window of a connection, for all its streams together.
     pub connection_window: ByteCount,
-    /// Bytes sent to one client and not yet acknowledged, all streams together: bounds what a slow reader costs.
+    /// Send window of a connection. Limits the memory that a slow consumer uses.
     pub send_window: ByteCount,
-    /// Bytes of frames and unanswered batches that one connection may hold beyond the windows of QUIC.
+    /// Maximum bytes of frames and unacknowledged batches per connection, in addition to the QUIC windows.
     pub ingress_per_connection: ByteCount,
-    /// Handshakes that wait for us. More are refused by the stack without state.
+    /// Maximum number of pending handshakes. Further ones are rejected.
     pub incoming_max: u32,
-    /// Half-open connections above which a client must first prove its address, so that spoofed packets cost nothing.
+    /// Number of half-open connections above which clients must validate their address first. This defends against
+    /// spoofed packets.
     pub retry_above: u32,
-    /// A handshake that takes longer is given up.
+    /// Timeout of the QUIC handshake.
     pub handshake_timeout: Interval,
-    /// A connection that has not said Hello by then is closed, and so is a stream without its first frame.
+    /// A connection or stream is closed if its first frame does not arrive within this time.
     pub hello_timeout: Interval,
-    /// A connection that is silent this long is closed. Clients send keep-alives every 5 s.
+    /// An idle connection is closed after this time. Clients send keep-alives every 5 s.
     pub idle_timeout: Interval,
-    /// Upper bound of path MTU discovery. Loopback and jumbo networks gain a factor of two from 6500; more would
-    /// not fit ten packets into one system call.
+    /// Upper limit of path MTU discovery, in bytes. 6500 doubles throughput on loopback and with jumbo frames; with
+    /// more, ten packets would not fit in one system call.
     pub mtu_max: u16,
-    /// Socket buffer of the door, each way. The system's own limit may be lower; then that is used.
+    /// Size of the UDP send and receive buffers. The kernel's `net.core.rmem_max` and `wmem_max` cap it.
     pub socket_buffer: ByteCount,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct InternalConfig {
-    /// Address of the port for other nodes. Port 0 takes a free one.
+    /// Listen address (TCP). Port 0 selects a free port.
     #[schemars(extend("rank" = "operator"))]
     pub listen: String,
-    /// Address under which other nodes reach it. Empty: the address bound.
+    /// Address that other nodes connect to. Empty: the listen address.
     #[schemars(extend("rank" = "operator"))]
     pub advertised: String,
 }
@@ -157,41 +159,39 @@ pub struct InternalConfig {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct AppendConfig {
-    /// Bytes of one partition that may be unacknowledged. When reached, its producers' streams are not read:
-    /// 16 MiB is 40 ms at 400 MB/s, many times what the bookies need.
+    /// Maximum unacknowledged bytes per partition. At the limit, the gateway stops reading from its producers. 16 MiB
+    /// is 40 ms at 400 MB/s, far more than bookies need.
     pub partition_inflight: ByteCount,
-    /// The same for all partitions together: bounds the memory of the append path.
+    /// Maximum unacknowledged bytes of all partitions together. Limits the memory of the write path.
     pub total_inflight: ByteCount,
-    /// An append that is not acknowledged by then is answered as timed out with unknown outcome.
+    /// A batch that is not acknowledged within this time fails with a timeout; it may still be stored.
     pub timeout: Interval,
-    /// Batches that one stream may have unanswered; more are not read.
+    /// Maximum batches in flight per native produce stream.
     pub stream_pipeline: u32,
-    /// Batches that are compressed anew at once, in topics whose `compression.type` is not what the producer chose. Each takes a
-    /// processor, and memory of up to 17 times the topic's `max.message.bytes`; others wait their turn.
+    /// Maximum number of batches that are recompressed concurrently for a topic's `compression.type`. Each uses one
+    /// core, and up to 17 times the topic's `max.message.bytes` of memory.
     pub recompressions: u32,
-    /// Bytes of record batches a second that this gateway takes from all producers together; more wait. For machines whose network
-    /// is dearer than their processors. Partitions are spread by it too: a gateway that takes all of it is busy. 0: no bound.
+    /// Maximum produce rate of this gateway, in bytes per second; excess traffic waits. Use it if the network limits a
+    /// machine before its CPU does. Partition balancing counts it as the gateway's capacity. 0: unlimited.
     pub rate_max: ByteCount,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ReadConfig {
-    /// Payload of one push, unless a single batch is larger or the client asks for less.
+    /// Maximum bytes per push to a native consumer, unless a single batch is larger.
     pub push_bytes: ByteCount,
-    /// Bytes that a replay asks of a bookie at once and keeps ready ahead of its client.
+    /// Read-ahead of a replay from bookies.
     pub ahead_bytes: ByteCount,
-    /// Reads from bookies under way at once, over all clients; more wait their turn.
+    /// Maximum concurrent reads from bookies, for all clients.
     pub concurrency: u32,
-    /// A bookie that has not answered a read by then is passed over for another copy.
+    /// If a bookie does not respond to a read within this time, another replica is tried.
     pub timeout: Interval,
-    /// Replays from the bucket run on threads that the system lets run when no others want the core: live traffic finds one
-    /// at once. Off: they share the threads of live traffic, and keep their speed on a machine that is always busy. A
-    /// connection that also produces, or reads at the tail, counts as live.
+    /// Run replays from the bucket at idle CPU priority, so that live traffic goes first. Turn it off to keep replays
+    /// fast on a machine that is always busy. A connection that also produces or reads the tail counts as live.
     pub replays_yield: bool,
-    /// So many threads, and with them cores, replays take at most; 0: half of those there are, one at least. With fewer, live
-    /// traffic finds a core that is idle instead of one that has to be taken back; with more, replays are faster where
-    /// little else runs.
+    /// Maximum number of threads for replays. Fewer leave more idle cores for live traffic; more make replays faster.
+    /// 0: half of the cores, at least one.
     pub replay_threads: u32,
 }
 

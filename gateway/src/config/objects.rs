@@ -16,67 +16,64 @@ pub struct Marks {
     pub to: u64,
 }
 
-/// Old segments in a bucket.
+/// Tiered storage.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ObjectsConfig {
-    /// Where closed segments go: `file:///dir`, `s3://bucket/prefix`, `gs://`, `az://`. Empty: they stay on bookies.
-    /// Every gateway of a cluster must name the same place.
+    /// Bucket URL: `s3://bucket/prefix`, `gs://`, `az://` or `file:///dir`. All gateways must use the same one. Empty:
+    /// tiered storage is off.
     #[schemars(extend("rank" = "operator"))]
     pub url: String,
     /// File with a secret of at least 32 bytes, the same on all gateways. Recovery points then include the SCRAM credentials,
     /// encrypted with it. Keep a copy outside the cluster for `esker recover`. Empty (default): a restore has no passwords.
     #[schemars(extend("rank" = "operator"))]
     pub credentials_key_file: PathBuf,
-    /// Segments under way to the bucket at once. Each reads from bookies, compresses on one core, and holds some
-    /// 40 MiB of memory.
+    /// Number of segments that are offloaded concurrently. Each uses one core for compression, and about 40 MiB of
+    /// memory.
     #[schemars(extend("rank" = "operator"))]
     pub concurrency: u32,
-    /// Closed segments of fewer bytes go to the bucket several to an object, those of all partitions of a gateway
-    /// together: a request costs the same whatever it carries. 0: each has an object of its own.
+    /// Segments smaller than this share an object with other small segments of the gateway, to save requests. 0: one
+    /// object per segment.
     pub share_below: ByteCount,
-    /// How long after it was closed a small segment waits for others. It is on bookies alone meanwhile, so this adds to
-    /// what is lost with all of them.
+    /// How long a small closed segment waits for others to share an object. It is only on bookies during that time.
     pub share_wait: Interval,
-    /// Bytes of segments in one shared object, from which they wait no longer. A larger object saves nothing more and is
-    /// kept until the last segment in it is deleted.
+    /// Size at which a shared object is written without further waiting. A shared object is kept until its last segment
+    /// is deleted.
     pub share_bytes: ByteCount,
-    /// Segments of a partition that make it worth writing a manifest page.
+    /// Number of a partition's offloaded segments that triggers writing a manifest page.
     pub fold_segments: u32,
-    /// Age at which fewer are folded too. Until then metadata holds their rows.
+    /// Age at which offloaded segments move from the metadata to a manifest page, even if there are fewer than
+    /// `fold-segments`.
     pub fold_age: Interval,
-    /// How long replaced pages and retired objects are kept for those who read them. Longer than the longest read.
+    /// How long replaced manifest pages and expired objects are kept before deletion. Must exceed the longest read.
     pub grave_grace: Interval,
-    /// How often retention looks at what is in the bucket.
+    /// Interval between retention checks of the bucket.
     pub retention_interval: Interval,
-    /// Age from which an object that nothing reaches is deleted by a sweep. A write that is not committed after half of
-    /// it is given up, so that the sweep never takes what is on its way.
+    /// Minimum age at which the sweep deletes an unreferenced object. An upload that is not committed within half this
+    /// time is abandoned.
     pub sweep_age: Interval,
-    /// How often one gateway looks through the whole bucket for what nothing reaches. 0: never by itself.
+    /// Interval between sweeps of the bucket for unreferenced objects. 0: only by `esker bucket sweep`.
     pub sweep_interval: Interval,
     /// Pause between scrub passes, which check that the objects and manifest pages of this gateway's partitions exist. A second
     /// pass verifies every checksum and pauses seven times as long. 0 disables the scrub.
     pub scrub_interval: Interval,
     /// Bytes per second that each scrub pass reads from the bucket. A request counts as at least 128 KiB.
     pub scrub_rate: ByteCount,
-    /// Memory for keys of records while topics are compacted. A pass over more keys than it holds, 3.9 million for 128 MiB, goes on in
-    /// the next one.
+    /// Memory for record keys during compaction; 128 MiB holds 3.9 million. More keys take several passes.
     pub clean_memory: ByteCount,
-    /// Longest wait after failures of one partition; the first one is 100 ms and each doubles.
+    /// Maximum backoff after offload failures of a partition. The backoff starts at 100 ms and doubles.
     pub retry_max: Interval,
-    /// Share of a bookie's disk in use, in percent, from which copies of what is in the bucket go, the oldest first, however
-    /// long `local.retention.ms` would keep them there. Below `throttle-from`: copies go before producers wait. 100: only
-    /// once it takes no more entries.
+    /// Bookie disk usage, in percent, at which offloaded segments are evicted, oldest first, regardless of
+    /// `local.retention.ms`. Keep it below `throttle-from`. 100: evict only when the disk is full.
     pub evict_from: u32,
-    /// Share at which that ends. A tenth of the disk below it by default: bookies free whole journal files, which takes a
-    /// while, and readers of what is older than that go to the bucket.
+    /// Disk usage, in percent, at which eviction stops. Leave a margin below `evict-from`: bookies free whole journal
+    /// files, which takes time.
     pub evict_to: u32,
-    /// Share of a bookie's disk in use, in percent, from which producers wait for a backlog of the offload: what can't
-    /// go to the bucket would fill the disk.
+    /// Bookie disk usage, in percent, at which producers are throttled if offload is behind.
     pub throttle_from: u32,
-    /// Share at which they get the least, 256 KiB/s for each gateway.
+    /// Disk usage, in percent, at which throttling reaches its lowest rate, 256 KiB/s per gateway.
     pub throttle_to: u32,
-    /// Requests, memory and SSD.
+    /// The cache for reads from the bucket.
     pub cache: esker_cache::Config,
 }
 

@@ -15,7 +15,7 @@ use crate::telemetry::usage::{Family, largest};
 
 const STORED: Family = Family {
     name: "topic_stored_bytes",
-    help: "Bytes of entries of the partitions owned here: on bookies, counted once, and in the bucket, as before compression there",
+    help: "Size of the partitions that this gateway leads: one replica on bookies, and the bucket before compression",
     labels: ["topic", "tier"],
 };
 const TIERS: [&str; 2] = ["bookies", "bucket"];

@@ -4,13 +4,13 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorClass {
-    /// The same request will fail again: fix it or report it.
+    /// The same request will fail again. Fix it or report it.
     Fatal = 0,
-    /// Nothing was done. Try the same request again after a back-off.
+    /// The request was not executed. Retry it after a backoff.
     Retry = 1,
-    /// Nothing was done here. Learn the partition's owner anew, then try again there.
+    /// The request was not executed. Look up the partition's leader, and retry there.
     RefreshMetadata = 2,
-    /// It may or may not have been done. Only an idempotent request may be repeated blindly.
+    /// The request may have been executed. Retry it only if it is idempotent.
     UnknownOutcome = 3,
 }
 
@@ -46,69 +46,90 @@ macro_rules! error_table {
 }
 
 error_table! {
-    /// A bug of ours, or a peer that broke the protocol.
+    /// An internal error, or a protocol violation by a peer.
     Internal = 1, Fatal, kafka -1;
-    /// The request does not parse or breaks a rule that the message names.
+    /// The request is malformed or invalid; the message says why.
     InvalidRequest = 2, Fatal, kafka 42;
-    /// An opcode that this side does not know.
+    /// The gateway does not support this request; it may be an older release.
     UnknownOpcode = 3, Fatal, kafka 35;
+    /// The client, the gateway or `cluster.version` is too old for this request.
     UnsupportedVersion = 4, Fatal, kafka 35;
     /// The peer belongs to another cluster.
     WrongCluster = 5, Fatal, kafka 104;
+    /// Authentication failed, or no ACL allows the request.
     NotAuthorized = 6, Fatal, kafka 29;
-    /// The deadline passed before the work began.
+    /// The request timed out before it started.
     TimedOutBefore = 7, Retry, kafka 7;
-    /// The deadline passed while it was under way.
+    /// The request timed out while it was in progress.
     TimedOutUnknown = 8, UnknownOutcome, kafka 7;
-    /// A bound was reached; the message names the configuration key.
+    /// A limit was reached; the message names its configuration key.
     Overloaded = 9, Retry, kafka 89;
+    /// The gateway is shutting down, or the session has expired.
     ShuttingDown = 10, RefreshMetadata, kafka 6;
-    /// No quorum of metadata nodes answers.
+    /// The metadata quorum is unavailable.
     MetadataUnavailable = 11, Retry, kafka 15;
-    /// The metadata node asked is not the leader.
+    /// This metadata node is not the leader.
     NotLeader = 12, RefreshMetadata, kafka 41;
 
+    /// The topic does not exist.
     UnknownTopic = 20, Fatal, kafka 3;
+    /// The topic has no such partition.
     UnknownPartition = 21, Fatal, kafka 3;
+    /// A topic with this name already exists.
     TopicExists = 22, Fatal, kafka 36;
+    /// The topic name is invalid or reserved.
     InvalidTopicName = 23, Fatal, kafka 17;
+    /// A config is unknown or has an invalid value.
     InvalidConfig = 24, Fatal, kafka 40;
+    /// The number of partitions is out of range, or lower than the current one.
     InvalidPartitions = 25, Fatal, kafka 37;
+    /// The replication factor is out of range, or exceeds the number of bookies.
     InvalidReplicationFactor = 26, Fatal, kafka 38;
+    /// No topic has this id; the topic may have been recreated.
     UnknownTopicId = 27, RefreshMetadata, kafka 100;
+    /// The topic was deleted.
     TopicDeleted = 28, Fatal, kafka 3;
-    /// A setting of the topic is against it; the message names it.
+    /// A topic config forbids the request; the message names it.
     PolicyViolation = 29, Fatal, kafka 44;
     /// There is no such user, or it has no password of that kind.
     UnknownUser = 30, Fatal, kafka 91;
-    /// A password's name, iterations or proof are not what they may be.
+    /// The SCRAM credential's user name, iteration count or keys are invalid.
     UnacceptableCredential = 31, Fatal, kafka 93;
 
-    /// This gateway does not own the partition.
+    /// This gateway is not the partition's leader.
     NotOwner = 40, RefreshMetadata, kafka 6;
-    /// It owned the partition when the request came, and lost it: the outcome is decided by the next owner's dedupe.
+    /// The partition moved during the request. Retry at the new leader, which detects duplicates.
     Moved = 41, UnknownOutcome, kafka 6;
-    /// The owner is still recovering the partition.
+    /// The leader is still recovering the partition.
     Recovering = 42, Retry, kafka 5;
-    /// Too few bookies take entries for the ack quorum. Some may hold the batch: it is stored if they return.
+    /// Too few bookies are available for the ack quorum. The batch may still be stored when they return.
     NotEnoughBookies = 43, UnknownOutcome, kafka 20;
+    /// The request's leader epoch is older than the current one.
     FencedEpoch = 44, RefreshMetadata, kafka 74;
+    /// The request's leader epoch is newer than the one that this gateway knows.
     UnknownEpoch = 45, Retry, kafka 75;
+    /// The offset is below the log start or above the high watermark.
     OffsetOutOfRange = 46, Fatal, kafka 1;
     /// The offset exists or will, but this gateway can't serve it now.
     OffsetNotAvailable = 47, Retry, kafka 78;
-    /// Records in the range named by the message are lost for good; reading goes on behind it only if asked.
+    /// The records in the named range are permanently lost. Consumers can choose to skip them.
     DataLoss = 48, Fatal, kafka 56;
 
+    /// A batch failed its checksum, or an object in the bucket is missing or corrupt.
     CorruptBatch = 60, Fatal, kafka 2;
+    /// The batch exceeds the topic's `max.message.bytes`.
     BatchTooLarge = 61, Fatal, kafka 10;
+    /// The batch is malformed, or the topic does not accept one of its records.
     InvalidBatch = 62, Fatal, kafka 87;
+    /// A record's timestamp is invalid or too far in the future.
     InvalidTimestamp = 63, Fatal, kafka 32;
+    /// The compression codec is not supported.
     UnsupportedCompression = 64, Fatal, kafka 76;
     /// A sequence gap: an earlier batch of this producer is missing.
     OutOfOrderSequence = 65, Fatal, kafka 45;
     /// A newer epoch of this producer exists.
     ProducerFenced = 66, Fatal, kafka 90;
+    /// The producer epoch is not the current one.
     InvalidProducerEpoch = 67, Fatal, kafka 47;
     /// The producer's state is not in the log any more; its first batch here must carry sequence 0.
     UnknownProducer = 68, Fatal, kafka 59;
@@ -116,72 +137,90 @@ error_table! {
     TooManyProducers = 69, Retry, kafka 89;
     /// An earlier batch of this producer failed, so this one was not tried.
     EarlierBatchFailed = 70, Retry, kafka 45;
-    /// The transaction is not in a state in which this may be asked.
+    /// The transaction's state does not allow this request.
     InvalidTransactionState = 71, Fatal, kafka 48;
     /// The producer id is not that of the transactional id.
     InvalidProducerMapping = 72, Fatal, kafka 49;
     /// Another transaction of this transactional id is being ended.
     ConcurrentTransactions = 73, Retry, kafka 51;
+    /// The transaction timeout is not between 1 ms and `gateway.transactions.timeout-max`.
     InvalidTransactionTimeout = 74, Fatal, kafka 50;
-    /// Nobody has used the transactional id.
+    /// The transactional id does not exist.
     UnknownTransactionalId = 75, Fatal, kafka 105;
-    /// The transaction can't be committed any more: take it back and begin again.
+    /// The transaction cannot be committed. Abort it and begin a new one.
     TransactionAbortable = 76, Fatal, kafka 120;
-    /// A record of this group's offsets waits for the end of a transaction.
+    /// An offset of this group is pending in an open transaction.
     UnstableOffset = 77, Retry, kafka 88;
 
     /// A bookie has seen a higher epoch for the partition.
     Fenced = 80, RefreshMetadata, kafka 6;
-    /// The directories that answer are not the instance that was asked for.
+    /// The bookie's disk is not the instance that the request names.
     WrongInstance = 81, RefreshMetadata, kafka -1;
+    /// The bookie rejects writes because its disk is full.
     ReadOnly = 82, Retry, kafka 56;
-    /// After damage the bookie does not know what it held of this segment.
+    /// The bookie may have lost entries of this segment.
     Limbo = 83, Retry, kafka 56;
-    /// Entry e is there with other bytes: a bug of ours.
+    /// The bookie holds different bytes for this entry. This is an internal error.
     Conflict = 84, Fatal, kafka -1;
-    /// An entry before this one is missing; the answer carries the last one held.
+    /// An earlier entry is missing; the response names the last one that the bookie holds.
     Gap = 85, Retry, kafka -1;
+    /// The bookie does not hold this entry.
     NoSuchEntry = 86, Fatal, kafka -1;
     /// The entry was held and can't be read back.
     Damaged = 87, Retry, kafka 56;
 
-    /// Not one that a group may have: empty.
+    /// The group id is empty.
     InvalidGroupId = 120, Fatal, kafka 24;
     /// This gateway does not coordinate the group.
     NotCoordinator = 121, RefreshMetadata, kafka 16;
     /// The coordinator has not read the group's state yet.
     CoordinatorLoading = 122, Retry, kafka 14;
+    /// The coordinator is temporarily unavailable.
     CoordinatorUnavailable = 123, Retry, kafka 15;
+    /// The group does not exist.
     UnknownGroup = 124, Fatal, kafka 69;
+    /// The request requires a group without members.
     GroupNotEmpty = 125, Fatal, kafka 68;
-    /// The group has as many members as it may.
+    /// The group has reached `gateway.groups.members-max`.
     GroupFull = 126, Fatal, kafka 81;
     /// Another kind of group uses the name, or no protocol is known to all members.
     InconsistentGroupProtocol = 127, Fatal, kafka 23;
+    /// The member is not in the group, and must rejoin.
     UnknownMember = 128, Fatal, kafka 25;
-    /// Join again with the member id of the answer.
+    /// Join again with the member id in the response.
     MemberIdRequired = 129, Retry, kafka 79;
+    /// The group generation is not the current one.
     IllegalGeneration = 130, Fatal, kafka 22;
+    /// The group is rebalancing, and the member must rejoin.
     RebalanceInProgress = 131, Retry, kafka 27;
+    /// The session timeout is outside the range that `gateway.groups` allows.
     InvalidSessionTimeout = 132, Fatal, kafka 26;
     /// A newer member uses the same instance id.
     FencedInstance = 133, Fatal, kafka 82;
     /// The member of this instance id has not left.
     UnreleasedInstance = 134, Fatal, kafka 111;
+    /// The member was fenced, and must release its partitions and rejoin.
     FencedMemberEpoch = 135, Fatal, kafka 110;
+    /// The member epoch is out of date. Retry after the next heartbeat.
     StaleMemberEpoch = 136, Fatal, kafka 113;
+    /// The server-side assignor is not supported.
     UnsupportedAssignor = 137, Fatal, kafka 112;
+    /// The subscription pattern is invalid.
     InvalidRegex = 138, Fatal, kafka 128;
+    /// The metadata of the offset exceeds `gateway.groups.offset-metadata-max`.
     OffsetMetadataTooLarge = 139, Fatal, kafka 12;
+    /// The offsets cannot be deleted while the group is subscribed to the topic.
     GroupSubscribed = 140, Fatal, kafka 86;
 
     /// A precondition of a metadata command did not hold; the message says which.
     Precondition = 100, Fatal, kafka 42;
+    /// The node's metadata session has expired.
     NoSuchSession = 101, RefreshMetadata, kafka -1;
     /// Another live process uses this node name.
     NameInUse = 102, Retry, kafka -1;
+    /// The node does not exist or does not respond.
     UnknownNode = 103, Fatal, kafka 102;
-    /// The data in the folder or the cluster is of a newer version than this program writes.
+    /// The data directory or the cluster has a newer version than this binary supports.
     NewerVersion = 104, Fatal, kafka 35;
 }
 
@@ -192,7 +231,7 @@ pub struct ErrorInfo {
     pub code: u32,
     #[prost(enumeration = "ErrorClass", tag = "2")]
     pub class: i32,
-    /// One line for a person: what is wrong and what to do.
+    /// A one-line description of the error and its remedy.
     #[prost(string, tag = "3")]
     pub message: String,
     /// The partition's owner as this side knows it, with `NotOwner`, `Moved` and `FencedEpoch`.
@@ -216,7 +255,7 @@ pub struct OwnerHint {
     /// Gateway id, 0 = nobody at the moment.
     #[prost(uint64, tag = "2")]
     pub gateway: u64,
-    /// `host:port` of the gateway's QUIC door, in order of preference.
+    /// `host:port` of the gateway's native listener, in order of preference.
     #[prost(string, repeated, tag = "3")]
     pub addresses: Vec<String>,
 }

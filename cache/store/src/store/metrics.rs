@@ -65,14 +65,19 @@ impl StoreMetrics {
     pub fn register(registry: &mut Registry) -> Self {
         let to = registry.sub_registry_with_prefix("esker_store");
         let m = Self::default();
-        to.register("requests", "Requests to the object store, each try counted", m.attempts.clone());
-        to.register("operations", "Operations on the object store, retries not counted", m.operations.clone());
-        to.register_with_unit("operation", "Time of an operation with its retries", Unit::Seconds, m.seconds.clone());
+        to.register("requests", "Requests to object storage, including retries", m.attempts.clone());
+        to.register("operations", "Operations on object storage, excluding retries", m.operations.clone());
+        to.register_with_unit(
+            "operation",
+            "Latency of an operation, including its retries",
+            Unit::Seconds,
+            m.seconds.clone(),
+        );
         to.register_with_unit("read", "Bytes read from the object store", Unit::Bytes, m.read.clone());
         to.register_with_unit("written", "Bytes written to the object store", Unit::Bytes, m.written.clone());
-        to.register("retries_refused", "Retries not made because the budget was spent", m.refused.clone());
+        to.register("retries_refused", "Retries skipped because the retry budget was exhausted", m.refused.clone());
         to.register("hedged_requests", "Second GETs sent because the first was slow", m.hedged.clone());
-        to.register("requests_active", "Requests under way", m.active.clone());
+        to.register("requests_active", "Requests in flight", m.active.clone());
         m
     }
 

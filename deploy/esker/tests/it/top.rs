@@ -123,7 +123,7 @@ async fn groups_are_listed_with_those_furthest_behind_first() {
         until("the group with a limit is told of", || {
             // Makes the gateway look anew.
             text(&["group", "list"]);
-            broker.run(&["cluster", "check"]).stdout.starts_with(b"group-late: Group behind")
+            broker.run(&["cluster", "check"]).stdout.starts_with(b"group-late: Consumer group lagging")
         });
         assert_eq!(broker.metric("esker_condition"), Some(1.0), "and no other");
     });

@@ -8,24 +8,23 @@ use crate::error::Error;
 #[derive(Clone, Debug)]
 pub struct ProducerConfig {
     pub compression: Compression,
-    /// A batch is sent when it holds so many bytes before compression, 1 KiB..=50 MiB. The topic's
-    /// `max.message.bytes` bounds it further.
+    /// Maximum batch size before compression, 1 KiB..=50 MiB. The topic's `max.message.bytes` also limits it.
     pub batch_bytes: usize,
-    /// A batch that is not full waits so long for more while others are under way, 0..=10 s. With nothing under way
-    /// it is sent at once.
+    /// How long a partial batch waits for more records while other batches are in flight, 0..=10 s. With none in
+    /// flight, it is sent at once.
     pub linger: Duration,
-    /// Bytes of records that wait for acknowledgement, over all partitions. When it is full, `send` waits; when the cluster takes
-    /// less than comes, it is full sooner, so that no record waits long.
+    /// Maximum bytes of unacknowledged records, for all partitions. At the limit, `send` waits. The effective limit
+    /// shrinks if the cluster is slower than the producer, to keep latency low.
     pub buffer_bytes: usize,
-    /// From `send` until the record is acknowledged or fails, over all tries.
+    /// Timeout from `send` until the acknowledgement, including retries.
     pub delivery_timeout: Duration,
-    /// Number batches so that a gateway recognises a repeated one: each record is stored once and in order, whatever
-    /// happens to connections and owners. Without it, retries may store a record twice.
+    /// Enable idempotence: each record is stored once and in order, across reconnects and changes of leader. Without
+    /// it, a retry can duplicate records.
     pub idempotent: bool,
-    /// Batches under way per partition, 1..=5 if idempotent: gateways remember the last five.
+    /// Maximum batches in flight per partition; 1..=5 if `idempotent` is set.
     pub in_flight: usize,
-    /// Ask for no acknowledgement: `send` succeeds when the batch was handed to the network. Records are lost
-    /// without notice whenever anything goes wrong. Not together with `idempotent`.
+    /// Wait for acknowledgements (default `true`). `false` is Kafka's `acks=0`: a delivery succeeds when its batch is
+    /// sent, and records can be lost without an error. `false` cannot be combined with `idempotent`.
     pub acks: bool,
 }
 

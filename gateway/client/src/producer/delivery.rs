@@ -8,16 +8,15 @@ use parking_lot::Mutex;
 
 use crate::error::SendError;
 
-/// Where a record is.
+/// The position of a stored record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivered {
     pub partition: u32,
-    /// -1 if no acknowledgement was asked for.
+    /// -1 if [`ProducerConfig::acks`](crate::ProducerConfig::acks) is `false`.
     pub offset: Offset,
 }
 
-/// Comes true when the record is on an ack quorum of disks, or has failed. May be dropped: the record is sent all
-/// the same.
+/// Resolves when an ack quorum has fsynced the record, or when it fails. Dropping it does not cancel the send.
 #[must_use = "a record may fail: await its delivery, or flush the producer and look at it then"]
 #[derive(Debug)]
 pub struct Delivery {

@@ -6,7 +6,7 @@ use esker_wire::batch::Header;
 pub struct Record {
     /// Records with one key go to one partition, in order.
     pub key: Option<Bytes>,
-    /// None is a tombstone: "this key is gone".
+    /// `None` is a tombstone, which deletes the key in a compacted topic.
     pub value: Option<Bytes>,
     pub headers: Vec<Header>,
     /// Milliseconds since the epoch; None = now.

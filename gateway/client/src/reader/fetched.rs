@@ -18,7 +18,7 @@ impl Fetched {
         self.first
     }
 
-    /// Offset behind the last record, exclusive.
+    /// The offset after the last record.
     pub fn end_offset(&self) -> Offset {
         self.end
     }

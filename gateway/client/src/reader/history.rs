@@ -16,9 +16,9 @@ use crate::call::{self, Call};
 use crate::cluster::Cluster;
 use crate::error::Error;
 
-/// Access to the place where closed segments lie. `esker-replay` has the one to a cluster's bucket.
+/// A direct source of closed segments. `esker-replay` implements it for a cluster's bucket.
 ///
-/// Gateways tell what lies where; whatever can't be read this way, they serve.
+/// Gateways provide the segments' locations, and serve the records that cannot be read this way.
 pub trait History: Debug + Send + Sync {
     /// Reads segments of a partition, those that `located` names first, from `offset` on.
     ///
@@ -30,7 +30,7 @@ pub trait History: Debug + Send + Sync {
 /// What [`Scan::next`] will give.
 pub type Batches<'a> = Pin<Box<dyn Future<Output = Result<Option<Vec<Bytes>>, String>> + Send + 'a>>;
 
-/// Segments of one partition, one behind the other.
+/// A sequential scan over the segments of one partition.
 pub trait Scan: Debug + Send + Sync {
     /// Appends a segment that follows those fed before.
     ///

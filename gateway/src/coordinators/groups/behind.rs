@@ -114,8 +114,12 @@ impl Collector for Behind {
             }
             family.encode(encoder.encode_descriptor(name, help, None, family.metric_type())?)
         };
-        show("lag_records", "Records of a topic that a consumer group has not committed", |lag| lag.records)?;
-        show("lag_seconds", "Since the oldest of them was written", |lag| lag.seconds)
+        show("lag_records", "Consumer lag: records of a topic after the group's committed offsets", |lag| lag.records)?;
+        show(
+            "lag_seconds",
+            "Consumer lag: estimated age of the oldest record after the group's committed offsets",
+            |lag| lag.seconds,
+        )
     }
 }
 

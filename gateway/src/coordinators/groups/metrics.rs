@@ -28,10 +28,14 @@ impl GroupMetrics {
             behind,
         };
         registry.register("requests", "Requests about consumer groups", metrics.requests.clone());
-        registry.register("refusals", "Requests that no coordinator here could take", metrics.refusals.clone());
-        registry.register("groups", "Groups of all coordinators here", metrics.host.things.clone());
-        registry.register("copies", "Copies of committed offsets written to the bucket", metrics.copies.clone());
-        registry.register("copy_failures", "Such copies that failed", metrics.copy_failures.clone());
+        registry.register(
+            "refusals",
+            "Group requests that no coordinator on this gateway could serve",
+            metrics.refusals.clone(),
+        );
+        registry.register("groups", "Consumer groups that this gateway coordinates", metrics.host.things.clone());
+        registry.register("copies", "Backups of committed offsets written to the bucket", metrics.copies.clone());
+        registry.register("copy_failures", "Failed backups of committed offsets", metrics.copy_failures.clone());
         metrics
     }
 }

@@ -32,15 +32,15 @@ impl HostMetrics {
             append_failures: Counter::default(),
             snapshots: Counter::default(),
         };
-        registry.register("coordinators", "Coordinators that serve", metrics.coordinators.clone());
-        registry.register("state_bytes", "Encoded state of all coordinators here", metrics.state_bytes.clone());
-        registry.register("loads", "Logs read to the end", metrics.loads.clone());
-        registry.register("load_seconds", "From the partition's readiness to serving", metrics.load_seconds.clone());
-        registry.register("appends", "Batches that coordinators sent to their logs", metrics.appends.clone());
+        registry.register("coordinators", "Active coordinators on this gateway", metrics.coordinators.clone());
+        registry.register("state_bytes", "Encoded state of this gateway's coordinators", metrics.state_bytes.clone());
+        registry.register("loads", "Completed coordinator loads", metrics.loads.clone());
+        registry.register("load_seconds", "Time to load a coordinator", metrics.load_seconds.clone());
+        registry.register("appends", "Batches that coordinators appended to their logs", metrics.appends.clone());
         registry.register("changes", format!("Changes of {things} in these batches"), metrics.changes.clone());
         registry.register(
             "append_failures",
-            "Appends that failed: the state was read anew",
+            "Failed appends; each makes the coordinator reload its state",
             metrics.append_failures.clone(),
         );
         registry.register("snapshots", "Snapshots completed", metrics.snapshots.clone());

@@ -71,7 +71,7 @@ impl Transactions {
     pub fn metrics(registry: &mut Registry) -> HostMetrics {
         let registry = registry.sub_registry_with_prefix("esker_gateway_transactions");
         let metrics = HostMetrics::register(registry, "transactions");
-        registry.register("ids", "Transactional ids of all coordinators here", metrics.things.clone());
+        registry.register("ids", "Transactional ids that this gateway coordinates", metrics.things.clone());
         metrics
     }
 

@@ -50,7 +50,7 @@ const LAGS_MAX: usize = 1_000;
 
 const CLIENTS: Family = Family {
     name: "client_bytes",
-    help: "Bytes of record batches that came from a client, or went to it",
+    help: "Bytes of record batches received from or sent to a client",
     labels: ["client", "direction"],
 };
 
