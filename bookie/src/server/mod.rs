@@ -5,6 +5,7 @@ mod disk_room;
 mod identity;
 mod register;
 mod service;
+mod survey;
 mod upkeep;
 
 #[cfg(test)]
@@ -36,6 +37,7 @@ use crate::metrics::Metrics;
 use disk_room::DiskRoom;
 use register::Directory;
 use service::BookieService;
+use survey::{Journals, Survey};
 use upkeep::Upkeep;
 
 /// What a bookie needs from the process that it lives in.
@@ -73,6 +75,11 @@ pub enum StartError {
     Listen(#[from] ListenError),
     #[error("the journal has files of format {0}, which is newer than this program knows: start the newer version")]
     NewerFormat(u32),
+    #[error(
+        "`esker recover` fenced this bookie for incarnation {fenced}, but the metadata quorum is at incarnation {found}: \
+         check node.metadata; if the recovery did not finish, run it again"
+    )]
+    StaleMetadata { fenced: u8, found: u8 },
     #[error("stopped while starting")]
     Cancelled,
 }
@@ -111,7 +118,7 @@ pub struct Server {
 
 impl Server {
     /// Starts a bookie: reads its journal, registers it, and opens its port. Returns when it serves; while metadata is
-    /// out of reach, or the cluster is not born, it waits, and the port stays shut. Cancelled by `deps.cancel`.
+    /// out of reach, or the cluster is not born, it waits, and only `esker recover` can connect. Cancelled by `deps.cancel`.
     ///
     /// # Errors
     /// One line that says what to do. The instance may be registered by then; nothing else has changed.
@@ -135,7 +142,12 @@ impl Server {
         let lock = boot::take_directory(&config.data_dir)?;
         let directory = Directory::new(store.clone(), cancel.clone());
 
+        survey::wait_for_metadata(&config, &directory, &network, &listen).await?;
         let mut identified = boot::identify(&config, &directory).await?;
+        let fenced = survey::read_fence(&config.data_dir).map_err(|error| StartError::io(&config, error))?;
+        if fenced > identified.incarnation {
+            return Err(StartError::StaleMetadata { fenced, found: identified.incarnation });
+        }
         network.set_cluster(identified.cookie.cluster);
         let evidence = boot::evidence(&config, &identified)?;
         let ids = boot::ids(&identified.cookie);
@@ -158,6 +170,8 @@ impl Server {
         let (bookie, journal_metrics) = (registered.bookie, metrics.clone());
         let journal = boot::open_journal(&config, &identified, bookie, restored, facts, hooks, journal_metrics).await?;
 
+        journal.change(|state| state.reject_incarnations_below(fenced));
+
         let room = Arc::new(DiskRoom::new(&config));
         #[cfg(test)]
         let room_seen = room.clone();
@@ -174,8 +188,16 @@ impl Server {
         let address = listener.local_address().clone();
         let read_bytes_max = u32::try_from(config.read.max_bytes.0).unwrap_or(u32::MAX);
         let board = Board::new(&config.node_name);
-        let service =
-            BookieService { journal: journal.clone(), room: room.clone(), board: board.clone(), read_bytes_max };
+        let running =
+            Journals::Running { journal: journal.clone(), store: store.clone(), incarnation: identified.incarnation };
+        let survey = Survey::new(config.clone(), identified.cookie.clone(), running);
+        let service = BookieService {
+            journal: journal.clone(),
+            room: room.clone(),
+            board: board.clone(),
+            read_bytes_max,
+            survey,
+        };
         let (fault_tx, fault) = watch::channel(None);
         let upkeep = Arc::new(Upkeep {
             config,

@@ -11,6 +11,7 @@ use esker_types::opcode::{CONDITIONS, bookie as opcode};
 use esker_types::{ErrorCode, Frame, Role};
 
 use super::disk_room::DiskRoom;
+use super::survey::Survey;
 use crate::journal::{Journal, ReadRefused, Stopped};
 
 pub(super) struct BookieService {
@@ -18,6 +19,7 @@ pub(super) struct BookieService {
     pub room: Arc<DiskRoom>,
     pub board: Board,
     pub read_bytes_max: u32,
+    pub survey: Survey,
 }
 
 impl Service for BookieService {
@@ -31,6 +33,7 @@ impl Service for BookieService {
                 opcode::FENCE => self.fence(frame).await,
                 opcode::READ => self.read(frame).await,
                 opcode::STATUS => Some(frame.answer(&self.status())),
+                opcode::SURVEY | opcode::INVENTORY => self.survey.handle(ctx, frame).await,
                 CONDITIONS => Some(self.board.answer(&frame)),
                 _ => unknown_opcode(&frame),
             }

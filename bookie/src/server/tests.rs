@@ -25,6 +25,7 @@ use crate::disk::JournalFiles;
 use crate::testing::{FailingDisk, add_of, chained};
 
 mod full_disk;
+mod recovery;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const CLUSTER: ClusterId = ClusterId([1; 16]);

@@ -20,6 +20,10 @@ crate::codes! {
 
 /// Judges `instance`'s copy of `segment`, as bookies call it.
 pub fn verdict(state: &State, instance: InstanceId, segment: SegmentId) -> Verdict {
+    // A restore writes the cluster's record last. Until then the other rows are incomplete.
+    if state.cluster().is_none() {
+        return Verdict::Keep;
+    }
     if state.deleted(segment.partition).is_some() {
         return Verdict::Drop;
     }
@@ -62,8 +66,8 @@ fn of_rewritten(
     if named || state.live_intent(stored, instance).is_some() {
         return Verdict::Keep;
     }
-    // Metadata that was restored may not know what an earlier life relied on.
-    match epoch >= Epoch::first(state.cluster().map_or(0, |cluster| cluster.incarnation)) {
+    // A segment of an earlier incarnation may hold records of a lost range. Without one, recovery has accounted for all (R47).
+    match partition.lost.is_empty() || epoch >= Epoch::first(state.cluster().map_or(0, |cluster| cluster.incarnation)) {
         true => Verdict::Drop,
         false => Verdict::Quarantine,
     }

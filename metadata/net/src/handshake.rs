@@ -65,7 +65,7 @@ pub(crate) async fn dial(
 }
 
 /// The listener's side. None: the peer was refused, told so if it spoke our protocol, and cut off.
-pub(crate) async fn welcome(mut raw: RawLink, ours: &Hello, config: &NetConfig) -> Option<Link> {
+pub(crate) async fn welcome(mut raw: RawLink, ours: &Hello, config: &NetConfig, only: Option<Role>) -> Option<Link> {
     let remote = raw.remote.clone();
     let hello = match timeout(config.hello_timeout, raw.rx.recv()).await {
         Ok(Some(frame)) => frame,
@@ -80,6 +80,11 @@ pub(crate) async fn welcome(mut raw: RawLink, ours: &Hello, config: &NetConfig) 
         }
     };
     match admit(&hello, ours, &raw) {
+        Ok(peer) if only.is_some_and(|role| role != peer.role) => {
+            let info = ErrorInfo::new(ErrorCode::MetadataUnavailable, format!("{} is waiting for metadata", ours.name));
+            let _ = raw.tx.send(hello.error_answer(&info)).await;
+            None
+        }
         Ok(peer) => {
             raw.tx.send(hello.answer(ours)).await.ok()?;
             Some(finish(raw, peer, config))

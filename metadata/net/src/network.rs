@@ -35,6 +35,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub struct Network {
     inner: Arc<Inner>,
+    /// Listeners of this clone admit peers of this role only.
+    only: Option<Role>,
 }
 
 struct Inner {
@@ -74,7 +76,13 @@ impl Network {
         let stats = Arc::new(NetStats::default());
         Self {
             inner: Arc::new(Inner { identity, config, hub, cluster: RwLock::new(None), stats, aside: OnceLock::new() }),
+            only: None,
         }
+    }
+
+    /// The same network, but its listeners reject the handshake of every other role.
+    pub fn admitting_only(&self, role: Role) -> Self {
+        Self { inner: self.inner.clone(), only: Some(role) }
     }
 
     /// From now on peers of other clusters are refused, in new links.
@@ -179,7 +187,7 @@ impl Network {
                     let raw = timeout(hello_timeout, network.server_stream(stream, remote.to_string())).await;
                     let raw = raw.map_err(|_| "TLS handshake took too long".to_owned()).and_then(|raw| raw);
                     match raw {
-                        Ok(raw) => handshake::welcome(raw, &network.hello(), &network.inner.config).await,
+                        Ok(raw) => handshake::welcome(raw, &network.hello(), &network.inner.config, network.only).await,
                         Err(reason) => {
                             tracing::debug!(%remote, reason, "connection refused");
                             None
@@ -195,7 +203,7 @@ impl Network {
 
     fn welcome(self, raw: RawLink, links: mpsc::Sender<Link>) {
         tokio::spawn(async move {
-            let link = handshake::welcome(raw, &self.hello(), &self.inner.config).await;
+            let link = handshake::welcome(raw, &self.hello(), &self.inner.config, self.only).await;
             self.hand_over(link, &links).await;
         });
     }

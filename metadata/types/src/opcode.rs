@@ -80,6 +80,10 @@ pub mod bookie {
     pub const FENCE: u16 = 202;
     pub const READ: u16 = 203;
     pub const STATUS: u16 = 204;
+    /// From `esker recover`: identify the bookie, and optionally fence it.
+    pub const SURVEY: u16 = 205;
+    /// From `esker recover`: one page of the segments that the bookie stores.
+    pub const INVENTORY: u16 = 206;
 }
 
 /// To metadata nodes, 300-399.

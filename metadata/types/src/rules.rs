@@ -134,6 +134,22 @@ pub enum Rule {
     OrphansKept,
     /// I9: after a restore no ordinal of a segment is given out that the lost past may have used.
     OrdinalsJumpAtRestore,
+    /// R45: a bookie that a metadata recovery has fenced rejects every epoch of earlier incarnations.
+    AdoptionFences,
+    /// R45: that bookie deletes nothing until it has restarted under the recovered metadata.
+    FencedBookieKeepsAll,
+    /// R46: the new incarnation is above every incarnation that a bookie has seen.
+    IncarnationAboveBookies,
+    /// R47: an adopted segment ends where the first entry of its successor says.
+    SuccessorEndsSegment,
+    /// R47: compacted segments that the source does not know are adopted.
+    RewrittenAdopted,
+    /// R48: a replica that is missing or in limbo may have acknowledged any entry of the last segment.
+    TailCountsMissing,
+    /// R49: offsets jump if acknowledged records may exist that no surveyed bookie has.
+    UncertainTailJumps,
+    /// R50: a partition that the source does not know becomes a topic of its own.
+    UnknownPartitionsKept,
     /// R12: a 409 says that two requests met, not who won: what is stored there decides.
     ConflictIsNoAnswer,
     /// I13: what a cache holds is verified on every hit.

@@ -66,6 +66,8 @@ impl<R: Rules> BookieState<R> {
             poisoned: false,
             segments,
             max_epoch,
+            epoch_floor: Epoch(0),
+            recovering: false,
             tombstones: restored.tombstones,
             dropping: BTreeMap::new(),
             files: restored.files.into_iter().map(|file| (file.id.seq, file)).collect(),

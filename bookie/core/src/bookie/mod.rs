@@ -15,6 +15,7 @@ mod files;
 mod index;
 mod read;
 mod segment;
+mod survey;
 mod upkeep;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -96,6 +97,10 @@ pub struct BookieState<R: Rules> {
     segments: BTreeMap<SegmentId, SegmentState>,
     /// Highest fence of each partition, queued ones included. Never moves back but when the partition is deleted (I8).
     max_epoch: BTreeMap<PartitionId, Epoch>,
+    /// Lowest epoch that is accepted for any partition: the first of the last metadata recovery's incarnation (R45).
+    epoch_floor: Epoch,
+    /// A metadata recovery has fenced this process, which therefore deletes nothing (R45).
+    recovering: bool,
     tombstones: BTreeMap<SegmentId, Lsn>,
     /// Dropped in memory; the record is not durable yet. With what is still to be listed in footers.
     dropping: BTreeMap<SegmentId, Index>,
@@ -163,7 +168,7 @@ impl<R: Rules> BookieState<R> {
     }
 
     pub fn max_epoch(&self, partition: PartitionId) -> Epoch {
-        self.max_epoch.get(&partition).copied().unwrap_or_default()
+        self.max_epoch.get(&partition).copied().unwrap_or_default().max(self.epoch_floor)
     }
 
     /// (accepted, durable, limbo) of a segment; none if nothing of it is known.

@@ -160,7 +160,7 @@ impl<R: Rules> BookieState<R> {
         if state.last_seq > self.durable_seq {
             return Err(Refused::Busy);
         }
-        if self.poisoned {
+        if self.poisoned || self.recovering {
             return Err(Refused::ReadOnly);
         }
         if let Some(state) = self.segments.remove(&segment) {

@@ -7,6 +7,7 @@ mod add;
 mod fence;
 mod read;
 mod status;
+mod survey;
 
 pub use add::{Add, AddMessage, AddStatus, AddStatusKind, AddStatusMessage};
 pub use fence::{
@@ -15,6 +16,7 @@ pub use fence::{
 };
 pub use read::{Read, ReadMessage, ReadResponse, ReadResponseMessage, ReadStatus};
 pub use status::{BookieMode, StatusRequestMessage, StatusResponseMessage};
+pub use survey::{INVENTORY_PAGE, InventoryRequest, InventoryResponse, StoredSegment, SurveyRequest, SurveyResponse};
 
 /// Items of one FENCE request. A gateway that fences more sends several.
 pub const FENCE_ITEMS_MAX: usize = 4096;

@@ -26,6 +26,7 @@ use tokio_util::task::TaskTracker;
 
 use super::disk_room::DiskRoom;
 use super::register::Registered;
+use super::survey::has_cluster;
 use crate::config::Config;
 use crate::disk::JournalFiles;
 use crate::journal::Journal;
@@ -34,6 +35,8 @@ use crate::metrics::Metrics;
 /// Bytes that are read, fetched or copied in one step. Entries that producers wait for stand behind a step, on the core and in
 /// the journal: with a megabyte their slowest percent took milliseconds longer.
 const STEP_BYTES: u32 = 128 << 10;
+const RECOVERY_POLL: Duration = Duration::from_secs(1);
+const RECOVERED: &str = "the metadata was recovered: restart this bookie with the same data directory";
 
 /// What all background tasks share.
 pub(super) struct Upkeep {
@@ -71,10 +74,22 @@ impl Upkeep {
         tasks.spawn(async move { g.watch_conditions().await });
         tasks.spawn(self.board.clone().watch_quorum(self.store.clone(), self.cancel.clone()));
         tasks.spawn(async move { h.take_copies().await });
+        let i = me();
+        tasks.spawn(async move { i.cancel.run_until_cancelled(i.exit_after_recovery()).await });
+    }
+
+    /// A process that `esker recover` has fenced serves its reads until the new quorum is up, and then must register again.
+    async fn exit_after_recovery(&self) {
+        while !(self.journal.look(|state| state.is_recovering()) && has_cluster(self.store.as_ref()).await) {
+            tokio::time::sleep(RECOVERY_POLL).await;
+        }
+        self.fail(RECOVERED.to_owned());
     }
 
     /// The process must end; the first reason stays.
     fn fail(&self, reason: String) {
+        // The new quorum rejects this process's session and reports, with reasons that would mislead.
+        let reason = if self.journal.look(|state| state.is_recovering()) { RECOVERED.to_owned() } else { reason };
         tracing::error!(reason, "the bookie must stop");
         self.fault.send_if_modified(|fault| {
             let first = fault.is_none();

@@ -211,7 +211,12 @@ fn what_an_earlier_life_wrote_is_set_aside() {
     let rows = w.state.rows().filter(|row| !matches!(row, Change::Cluster(_))).chain([Change::Cluster(cluster.into())]);
     let restored = State::from_rows(1, WallMs(1), rows);
     let old = SegmentId::rewritten(p.id, p.epoch, 5);
-    assert_eq!(verdict(&restored, instance(1), old), Verdict::Quarantine);
+    assert_eq!(verdict(&restored, instance(1), old), Verdict::Drop, "the chain is complete without it");
+    let with_loss = PartitionRecord { lost: vec![LostRange { from: 0, to: 1 }], ..p.clone() };
+    let with_loss = State::from_rows(1, WallMs(1), restored.rows().chain([Change::Partition(with_loss.into())]));
+    assert_eq!(verdict(&with_loss, instance(1), old), Verdict::Quarantine);
+    let unfinished = State::from_rows(1, WallMs(1), restored.rows().filter(|row| !matches!(row, Change::Cluster(_))));
+    assert_eq!(verdict(&unfinished, instance(1), old), Verdict::Keep, "a restore is in progress");
     // What bookies ask of a partition whose fence they would forget.
     assert_eq!(verdict(&w.state, instance(1), SegmentId { partition: p.id, n: u64::MAX }), Verdict::Quarantine);
 }
