@@ -2,6 +2,7 @@
 //! entries, rolls and handovers, retention, and the memory of idempotent producers. And machines whose state is the log of
 //! such a partition: the coordinator of consumer groups.
 
+pub mod adopt;
 pub mod ask;
 pub mod ends;
 pub mod fading;

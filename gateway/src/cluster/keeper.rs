@@ -10,8 +10,8 @@ use esker_gateway_core::partition::Settings;
 use esker_metadata_client::{MetadataStore, NewsEvent, ProposeError, SessionKeeper, View};
 use esker_metadata_core::settings::{Compaction, EffectiveSettings};
 use esker_metadata_core::{
-    CLUSTER_WIDE, Change, CleanupPolicy, Command, CompressionType, Delta, GatewayAddresses, NodeRef, OpenSession,
-    RegisterGateway, Reply, State, TimestampType, VERSION_MAX,
+    Answer, CLUSTER_WIDE, Change, CleanupPolicy, ClusterQuery, Command, CompressionType, Delta, GatewayAddresses,
+    NodeRef, OpenSession, Query, RegisterGateway, Reply, State, TimestampType, VERSION_MAX,
 };
 use esker_types::{BootId, ErrorCode, GatewayId, PartitionId, SessionId, Zones};
 use esker_wire::batch::Compression;
@@ -242,12 +242,23 @@ impl Keeper {
                         self.fault.send_replace(Some(reason.to_owned()));
                         return std::future::pending().await;
                     }
+                    Err(_) if self.was_recovered().await => {
+                        self.fault.send_replace(Some("the metadata was recovered: restart this gateway".to_owned()));
+                        return std::future::pending().await;
+                    }
                     Err(reject) => tracing::warn!(reason = reject.reason, "no new session"),
                 },
                 Err(error) => tracing::debug!(%error, "no new session yet"),
             }
             tokio::time::sleep(RETRY).await;
         }
+    }
+
+    /// Whether the quorum is of another incarnation than the view, which does not follow it: its revisions start again at 1.
+    async fn was_recovered(&self) -> bool {
+        let Ok(Answer::Cluster(answer)) = self.store.read(Query::Cluster(ClusterQuery {})).await else { return false };
+        let known = self.view.read(|state| state.cluster().map(|cluster| cluster.incarnation));
+        answer.cluster.zip(known).is_some_and(|(cluster, known)| cluster.incarnation != known)
     }
 }
 
