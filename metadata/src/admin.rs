@@ -14,6 +14,7 @@ use esker_types::error::ErrorInfo;
 use esker_types::{ClusterId, ErrorCode, Quorum};
 use openraft::ChangeMembers;
 
+use crate::addresses::VoterAddresses;
 use crate::balance::Balance;
 use crate::cookie::random_uuid;
 use crate::leadership::Leadership;
@@ -26,6 +27,7 @@ const ASK: Duration = Duration::from_secs(3);
 /// The voters of a new cluster are started together: one may open its port a little later than the one that is asked.
 const MEETING: Duration = Duration::from_secs(10);
 const REDIAL: Duration = Duration::from_millis(100);
+const ADDRESS_CHECK: Duration = Duration::from_millis(500);
 /// Until a new quorum has its first leader.
 const FIRST_LEADER: Duration = Duration::from_secs(15);
 /// Until a new member has all that it missed.
@@ -270,6 +272,37 @@ impl Admin {
             self.raft.change_membership(change, false).await.map_err(|error| raft_fault(&error))?;
         }
         Ok(AdminReply::Members(self.members()))
+    }
+
+    /// While this node leads, writes the configured addresses into the membership, each once the same node responds there.
+    pub async fn store_addresses(&self, addresses: &VoterAddresses) {
+        while !addresses.is_empty() {
+            tokio::time::sleep(ADDRESS_CHECK).await;
+            for member in self.members().members {
+                let stored = Voter { name: member.name, address: member.address };
+                let moved = addresses.resolve(&stored);
+                if moved == stored || self.must_lead().is_err() {
+                    continue;
+                }
+                if !self.identify(&moved.address, Duration::ZERO).await.is_ok_and(|found| found.node == member.node) {
+                    continue;
+                }
+                let _changing = self.changing.lock().await;
+                // It may have been removed in the meantime, and must not come back as a learner.
+                if self.members().members.iter().all(|other| other.node != member.node) {
+                    continue;
+                }
+                let change = ChangeMembers::SetNodes(BTreeMap::from([(member.node, moved.clone())]));
+                match self.raft.change_membership(change, true).await {
+                    Ok(_) => {
+                        tracing::info!(voter = moved.name, address = moved.address, "stored the voter's new address")
+                    }
+                    Err(error) => {
+                        tracing::debug!(voter = moved.name, %error, "cannot store the voter's new address yet")
+                    }
+                }
+            }
+        }
     }
 
     fn must_lead(&self) -> Result<(), ErrorInfo> {

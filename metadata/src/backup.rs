@@ -241,6 +241,8 @@ fn tells(change: &Change, cluster: &mut Option<Arc<ClusterRecord>>) -> bool {
         Change::Group(_) | Change::GroupGone(_) | Change::Broker(_) | Change::BrokerGone(_) => true,
         Change::User(_) | Change::UserGone(_) | Change::Acl(_) | Change::AclGone(_) => true,
         Change::Quota(_) | Change::QuotaGone(_) => true,
+        // A bookie has registered. `esker recover` finds bookies at the addresses in the backup.
+        Change::Session(session) => matches!(session.node, esker_metadata_core::NodeRef::Bookie(_)),
         _ => false,
     }
 }

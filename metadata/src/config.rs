@@ -25,6 +25,11 @@ pub struct Config {
     /// restarts. Empty: the listen address.
     #[schemars(extend("rank" = "operator"))]
     pub advertised: String,
+    /// New addresses of voters, as `NAME=HOST:PORT`, for a quorum whose nodes have moved with their data directories. Set
+    /// it on every voter, and remove it when `esker metadata list` shows the new addresses. Empty (default): use the
+    /// addresses in the membership.
+    #[schemars(extend("rank" = "operator"))]
+    pub voter_addresses: Vec<String>,
     /// Directory of the Raft log and snapshots. A node that loses it gets a new identity.
     #[schemars(extend("rank" = "operator"))]
     pub data_dir: PathBuf,
@@ -105,6 +110,7 @@ impl Default for Config {
             node_name: "metadata-1".to_owned(),
             listen: "127.0.0.1:4441".to_owned(),
             advertised: String::new(),
+            voter_addresses: Vec::new(),
             data_dir: PathBuf::from("esker-data/metadata"),
             heartbeat: Interval::millis(250),
             leader_lease: Interval::millis(1_000),
@@ -130,6 +136,7 @@ impl Config {
             esker_net::check_advertised("advertised", &self.advertised)?;
             self.advertised.parse::<Address>().map_err(|error| format!("advertised: {error}"))?;
         }
+        crate::addresses::VoterAddresses::parse(&self.voter_addresses)?;
         if self.data_dir.as_os_str().is_empty() {
             return Err("data-dir must not be empty".to_owned());
         }

@@ -5,6 +5,7 @@
 //! Architecture invariants: openraft is known to `raft` alone; no decision about the tables is made here, only in
 //! `esker-metadata-core`; no safety of records hangs on sessions, leases or clocks of this crate.
 
+mod addresses;
 mod admin;
 mod backup;
 mod balance;
@@ -24,9 +25,11 @@ mod roles;
 mod server;
 mod service;
 mod sessions;
+mod survivor;
 mod watch;
 
 pub use admin::Birth;
 pub use config::{Config, ObjectsConfig};
 pub use error::StartError;
 pub use server::{Deps, Server, Status};
+pub use survivor::read_survivor;

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::addresses::VoterAddresses;
 use crate::admin::{Admin, Birth};
 use crate::backup::Backups;
 use crate::balance::Balance;
@@ -40,8 +41,8 @@ use crate::raft::{Raft, Voter};
 use crate::reads::reads;
 use crate::service::Door;
 
-const LOG_FILE: &str = "raft.redb";
-const SNAPSHOTS: &str = "snapshots";
+pub const LOG_FILE: &str = "raft.redb";
+pub const SNAPSHOTS: &str = "snapshots";
 /// A log of so many bytes in memory is worth a snapshot, however few entries it has.
 const LOG_BYTES_MAX: usize = 64 << 20;
 const UPKEEP_EVERY: Duration = Duration::from_secs(1);
@@ -126,7 +127,8 @@ impl Server {
         };
 
         let pool = Pool::new(network.clone());
-        let transport = Transport::new(pool.clone(), applied.clone());
+        let addresses = VoterAddresses::parse(&config.voter_addresses).map_err(StartError::Config)?;
+        let transport = Transport::new(pool.clone(), applied.clone(), addresses.clone());
         let raft_config = Arc::new(raft_config(&config)?);
         let raft = Raft::new(cookie.node, raft_config, transport.clone(), log.clone(), machine.clone()).await;
         let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
@@ -189,6 +191,10 @@ impl Server {
             metrics: metrics.clone(),
         };
         tasks.spawn(serve(listener, door.clone(), cancel.clone()));
+        tasks.spawn({
+            let (door, cancel) = (door.clone(), cancel.clone());
+            async move { cancel.run_until_cancelled(door.admin.store_addresses(&addresses)).await }
+        });
         tasks.spawn(elections.run(cancel.clone()));
         tasks.spawn(leadership.clone().run(cancel.clone()));
         tasks.spawn(propose_task.run(cancel.clone()));

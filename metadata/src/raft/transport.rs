@@ -21,6 +21,7 @@ use super::codec::VoteRecord;
 use super::machine::Applied;
 use super::rpc::{self, AppendAnswer, AppendAsk, AppendVerdict, SnapshotAnswer, SnapshotAsk, VoteAnswer, VoteAsk};
 use super::{LogId, NodeId, TypeConfig, Vote, Voter};
+use crate::addresses::VoterAddresses;
 
 const SNAPSHOT_PIECE: usize = 1 << 20;
 /// The last piece is answered when the snapshot is installed.
@@ -33,6 +34,7 @@ type Failure = RPCError<NodeId, Voter, RaftError<NodeId>>;
 pub struct Transport {
     pool: Pool,
     applied: Arc<Applied>,
+    addresses: VoterAddresses,
 }
 
 /// One other voter.
@@ -43,12 +45,12 @@ pub struct Target {
 }
 
 impl Transport {
-    pub fn new(pool: Pool, applied: Arc<Applied>) -> Self {
-        Self { pool, applied }
+    pub fn new(pool: Pool, applied: Arc<Applied>, addresses: VoterAddresses) -> Self {
+        Self { pool, applied, addresses }
     }
 
     fn target(&self, id: NodeId, voter: &Voter) -> Target {
-        Target { id, voter: voter.clone(), transport: self.clone() }
+        Target { id, voter: self.addresses.resolve(voter), transport: self.clone() }
     }
 
     /// Asks whether a voter would vote for a node whose log ends at `last`.

@@ -8,5 +8,6 @@ mod controller;
 mod fixture;
 mod kills;
 mod members;
+mod rebuild;
 mod single;
 mod store;
