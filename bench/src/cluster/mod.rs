@@ -124,10 +124,15 @@ impl Cluster {
 
     /// Starts a role again that has ended: same id, ports and data. Returns when it is ready.
     pub async fn restart(&mut self, id: &str) -> Result<()> {
+        self.respawn(id).await?;
+        self.role(id)?.wait_ready().await
+    }
+
+    /// [`Cluster::restart`] without waiting until the role is ready.
+    pub async fn respawn(&mut self, id: &str) -> Result<()> {
         let role = self.role(id)?;
         role.stop().await?;
-        role.spawn()?;
-        role.wait_ready().await
+        role.spawn()
     }
 
     /// Gateways first, so that clients are told; then bookies; metadata last.

@@ -8,6 +8,7 @@ use esker_client::Start;
 use crate::build;
 use crate::commands::{delimiter, starting_point};
 
+mod adopt;
 mod bucket;
 mod check;
 mod cluster;

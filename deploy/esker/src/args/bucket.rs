@@ -105,10 +105,14 @@ pub enum Object {
 /// Restores topics, configs and all records in the bucket, at their original offsets. Stop all nodes of the old cluster
 /// first: its gateways would otherwise keep serving clients.
 ///
+/// With --voters and without --give-up-bookies, the command rebuilds a lost metadata quorum and keeps all records on the
+/// bookies, which must be running.
+///
 /// Only missing or corrupt objects are declared lost. If the store denies access to an object (a disabled key, an
 /// archived object, a missing permission), the command fails and restores nothing.
 #[derive(Args)]
 #[command(after_help = "Example: esker recover --from s3://logs/prod?region=eu-central-1 --dry-run
+         esker recover --from s3://logs/prod?region=eu-central-1 --voters m1=10.0.0.1:4441 --survivor metadata.old
          esker recover --from s3://logs/prod?region=eu-central-1 --data esker-data --give-up-bookies")]
 pub struct Recover {
     /// Bucket URL of the cluster to restore
@@ -130,6 +134,8 @@ pub struct Recover {
     /// discarded
     #[arg(long)]
     pub give_up_bookies: bool,
+    #[command(flatten)]
+    pub adopt: super::adopt::Adopt,
     /// Create a copy that reads the bucket and never changes it. The original cluster can keep running
     #[arg(long, conflicts_with = "take_over")]
     pub read_only: bool,

@@ -1,5 +1,6 @@
 //! `esker recover`: a lost cluster's metadata, made anew from its bucket.
 
+mod adopt;
 mod point;
 mod target;
 
@@ -23,12 +24,10 @@ use target::Target;
 const INCARNATION_MAX: u8 = u8::MAX;
 
 pub async fn run(args: Recover) -> Result<()> {
-    let config = StoreConfig { deadline: Interval::secs(30), ..config::Config::default().store };
-    let store = Store::open(&args.from, config, StoreMetrics::default())?;
-    if args.dry_run || args.read_only {
-        store.forbid_writes();
+    if adopt::run(&args).await? {
+        return Ok(());
     }
-    store.probe().await?;
+    let store = open(&args).await?;
     let target = Target::of(&args)?;
     let backup = args.backup.as_deref().map(str::parse::<BackupName>).transpose()?;
     let incarnation = next_incarnation(&store).await?;
@@ -52,6 +51,16 @@ pub async fn run(args: Recover) -> Result<()> {
     print(&plan, args.output.json)?;
     eprintln!("{}", ready.next_step(&args.from));
     Ok(())
+}
+
+async fn open(args: &Recover) -> Result<Store> {
+    let config = StoreConfig { deadline: Interval::secs(30), ..config::Config::default().store };
+    let store = Store::open(&args.from, config, StoreMetrics::default())?;
+    if args.dry_run || args.read_only {
+        store.forbid_writes();
+    }
+    store.probe().await?;
+    Ok(store)
 }
 
 /// Claims nothing, so the incarnation of the copy exists only in its own metadata.

@@ -13,6 +13,7 @@ mod expiry;
 mod nodes;
 mod object;
 mod objects;
+mod quorum;
 mod recover;
 mod recovery_point;
 mod saved_files;
