@@ -42,17 +42,18 @@ impl Health {
     pub fn partition(&mut self, state: &State, bookies: &mut Bookies, partition: &PartitionRecord) {
         let Some(quorum) = state.topic(partition.topic).map(|topic| topic.settings.quorum) else { return };
         let ((possible, full), ack) = (bookies.widths(quorum), usize::from(quorum.ack));
+        let is_down = |member: &Member| {
+            state.member(*member).is_some_and(|b| b.session.is_none() && b.state != BookieState::Draining)
+        };
         let causes = [
             (!state.has_live_owner(partition), Cause::NoLeader),
             (bookies.writable.len() < ack, Cause::TooFewBookies),
             (possible < ack, Cause::TooFewZones),
+            (partition.open.as_ref().is_some_and(|open| open.members.iter().all(is_down)), Cause::Unreadable),
         ];
         self.offline.extend(causes.into_iter().find(|(holds, _)| *holds).map(|(_, cause)| (partition.id, cause)));
         // A narrow segment that can be widened is rolled within seconds if it has records, and has nothing to lose otherwise.
         let is_short = |open: &OpenSegment| {
-            let is_down = |member: &Member| {
-                state.member(*member).is_some_and(|b| b.session.is_none() && b.state != BookieState::Draining)
-            };
             open.members.iter().any(is_down)
                 || (open.members.len() < full && possible < full)
                 || bookies.zones.is_misplaced(open.quorum, &open.members)

@@ -39,7 +39,7 @@ impl Cause {
             Self::LeaderUnreachable => "the leader does not respond and cannot be replaced without a metadata quorum",
             Self::TooFewBookies => "fewer writable bookies than the ack quorum",
             Self::TooFewZones => "too few zones have a writable bookie",
-            Self::Unreadable => "no running bookie has some of the closed segments",
+            Self::Unreadable => "no running bookie has some of the segments",
             Self::NotLoaded => "assigned to the gateway but not loaded",
             Self::Recovering => "recovery does not finish",
             Self::Stopped => "stopped by its leader after an error",

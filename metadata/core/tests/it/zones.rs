@@ -119,9 +119,19 @@ fn each_cause_that_the_state_shows_names_the_partition() {
     assert_eq!(offline(&w), ["t/0: fewer writable bookies than the ack quorum"]);
     w.ok(bookie(5));
     start(&mut w, 4);
-    assert_eq!(offline(&w), ["t/0: no running bookie has some of the closed segments"]);
+    assert_eq!(offline(&w), ["t/0: no running bookie has some of the segments"]);
     w.ok(ExpireSession { session: w.session(1) });
     assert_eq!((offline(&w), tally(&w).offline_partitions()), (vec!["t/0: no leader".to_owned()], 1));
+}
+
+#[test]
+fn an_open_segment_without_a_running_member_is_offline_although_nothing_is_written() {
+    let mut w = cluster(&["", "", "", ""]);
+    open_on(&mut w, &[1, 2]);
+    stop(&mut w, 1);
+    assert_eq!((offline(&w).len(), tally(&w).under_replicated_partitions()), (0, 1));
+    stop(&mut w, 2);
+    assert_eq!(offline(&w), ["t/0: no running bookie has some of the segments"]);
 }
 
 #[test]
