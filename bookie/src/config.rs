@@ -14,7 +14,7 @@ pub struct Config {
     /// Unique name of this node in the cluster. A second process with the same name is rejected.
     #[schemars(extend("rank" = "operator"))]
     pub node_name: String,
-    /// Availability zone or rack. Replicas are spread over zones. Empty: none.
+    /// Availability zone or rack. Replicas are spread over zones. With three zones or more, every ack spans two. Empty: none.
     #[schemars(extend("rank" = "operator"))]
     pub zone: String,
     /// Listen address for gateways and other bookies (TCP). Port 0 selects a free port.

@@ -18,7 +18,7 @@ groups:
             {{- else if eq $labels.code "superseded" }}Stop the cluster that should not run; to keep this one, run `esker cluster reclaim-bucket`
             {{- else if eq $labels.code "disk-full" }}Add a bookie, or shorten retention.ms of large topics
             {{- else if eq $labels.code "throttling" }}Run `esker bucket check` with the bucket's URL
-            {{- else if eq $labels.code "certificate" }}Issue a new certificate with `esker tls issue`
+            {{- else if eq $labels.code "certificate" }}Replace the certificate or CA file that expires
             {{- else if eq $labels.code "no-spare" }}Start or replace the metadata node that is down
             {{- else if eq $labels.code "node-gone" }}Start it again
             {{- else if eq $labels.code "under-replicated" }}Start the bookies that are down, or add bookies to the zones that have none

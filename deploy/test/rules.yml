@@ -29,6 +29,43 @@ tests:
       - {eval_time: 30s, alertname: EskerPage}
       - {eval_time: 30s, alertname: EskerWarn}
 
+  - name: an offline partition pages; under-replication warns; a certificate warns first and pages later
+    interval: 10s
+    input_series:
+      - {series: 'esker_condition{code="partition-offline",severity="page",instance="gateway-1"}', values: '0 2 0'}
+      - {series: 'esker_condition{code="partition-offline",severity="page",instance="metadata-1"}', values: '0 1 0'}
+      - {series: 'esker_condition{code="under-replicated",severity="warn",instance="metadata-1"}', values: '1 0 0'}
+      - {series: 'esker_condition{code="certificate",severity="warn",instance="gateway-1"}', values: '0 1 0'}
+      - {series: 'esker_condition{code="certificate",severity="page",instance="gateway-1"}', values: '0 0 1'}
+    alert_rule_test:
+      - eval_time: 0s
+        alertname: EskerWarn
+        exp_alerts:
+          - exp_labels: {severity: warn, code: under-replicated}
+            exp_annotations:
+              summary: 'Esker: under-replicated'
+              description: Start the bookies that are down, or add bookies to the zones that have none. Run `esker cluster check` for details.
+              runbook_url: RUNBOOKS.md#under-replicated
+      - eval_time: 10s
+        alertname: EskerPage
+        exp_alerts:
+          - exp_labels: {severity: page, code: partition-offline}
+            exp_annotations:
+              summary: 'Esker: partition-offline'
+              description: Start the nodes that are down, then check the network between gateways and bookies. Run `esker cluster check` for details.
+              runbook_url: RUNBOOKS.md#partition-offline
+      - eval_time: 10s
+        alertname: EskerWarn
+        exp_alerts:
+          - exp_labels: {severity: warn, code: certificate}
+            exp_annotations: &certificate
+              summary: 'Esker: certificate'
+              description: Replace the certificate or CA file that expires. Run `esker cluster check` for details.
+              runbook_url: RUNBOOKS.md#certificate
+      - eval_time: 20s
+        alertname: EskerPage
+        exp_alerts: [{exp_labels: {severity: page, code: certificate}, exp_annotations: *certificate}]
+
   - name: a node may be restarted; for one that stays away there is an alert, and another when all of its cluster do
     interval: 10s
     input_series:

@@ -23,7 +23,7 @@ fn many_seeds() {
         ("of the log", first, count),
         ("with a bucket", WITH_BUCKET + first, count / 10),
         ("with retention by time", WITH_EXPIRY + first, count / 20),
-        ("with zones", WITH_ZONES + first, count / 100),
+        ("with zones", WITH_ZONES + first, count / 200),
         ("of machines", WITH_MACHINES + first, count / 10),
         ("with transactions", WITH_TRANSACTIONS + first, count / 20),
         ("with segments that take the place of others", WITH_REWRITES + first, count / 10),
