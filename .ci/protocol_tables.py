@@ -39,12 +39,20 @@ def items(paths: list[Path]) -> dict[str, tuple[str, str]]:
     return {name: (kind, body) for path in paths for kind, name, body in ITEM.findall(path.read_text().split("#[cfg(test)]")[0])}
 
 
-def messages() -> list[tuple[str, str]]:
-    """The types of `esker_wire::native`, those of the handshake and of errors, and all that they refer to."""
+def call_messages(page: str) -> list[str]:
+    """The messages that the page's table of calls names. Every call must have a row there."""
+    rows = {call: types for call, *types in re.findall(r"^\| ([A-Z_]+) \| `(\w+)` \| `(\w+)` \|", page, re.MULTILINE)}
+    calls = {name.strip("`").removeprefix("CALL_") for _, name in opcodes() if name.startswith("`CALL_")}
+    if calls != rows.keys():
+        raise SystemExit(f"the table of calls in gateway/PROTOCOL.md and opcode.rs disagree on: {sorted(calls ^ rows.keys())}")
+    return [name for types in rows.values() for name in types]
+
+
+def messages(page: str) -> list[tuple[str, str]]:
+    """The types of `esker_wire::native`, those of the handshake, errors and calls, and all that they refer to."""
     native = items([WIRE / "native.rs", *sorted((WIRE / "native").rglob("*.rs"))])
     known = items(sorted(TYPES.rglob("*.rs"))) | native
-    reexported = re.findall(r"\w+", " ".join(re.findall(r"pub use esker_types::(.*?);", "".join(map(Path.read_text, WIRE.rglob("*.rs"))))))
-    wanted = [*native, "Hello", "ErrorInfo", *(name for name in ("Login", "LoginAnswer", *reexported) if name in known)]
+    wanted = [*native, "Hello", "ErrorInfo", "Login", "LoginAnswer", *call_messages(page)]
 
     def fields(body: str) -> list[str]:
         found = FIELD.findall(body)

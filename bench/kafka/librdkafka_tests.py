@@ -32,13 +32,13 @@ REASONS = {
     "0129_fetch_aborted_msgs": TRANSACTIONS,
     "0137_barrier_batch_consume": "one part of it: " + TRANSACTIONS,
     "0077_compaction": "Kafka 4's own tool refuses the segment.bytes that the test sets",
-    "0101_fetch_from_follower": "asks for brokers in three racks",
+    "0101_fetch_from_follower": "needs brokers in three racks",
 }
 # With the new group protocol alone.
 KAFKA_TOO = "fails on Kafka too: "
 CONSUMER_REASONS = {
-    "0045_subscribe_update_topic_remove": KAFKA_TOO + "counts on the classic protocol's order of calls",
-    "0045_subscribe_update_non_exist_and_partchange": KAFKA_TOO + "counts on the classic protocol's order of calls",
+    "0045_subscribe_update_topic_remove": KAFKA_TOO + "depends on the classic protocol's callback order",
+    "0045_subscribe_update_non_exist_and_partchange": KAFKA_TOO + "depends on the classic protocol's callback order",
 }
 # Tests that are many in one: each part is run and told for itself.
 PARTS = {
