@@ -7,7 +7,7 @@ use esker_bench::cluster::zones::Zones;
 use esker_bench::cluster::{Cluster, Signal, Spec};
 use esker_bench::wait::{PATIENCE, until, until_ok};
 use esker_bench::workload::{self, Load, Running};
-use esker_client::{Client, ClientConfig, ProducerConfig, Trust};
+use esker_client::{Client, ClientConfig, ProducerConfig, Record, Trust};
 use esker_metadata_core::conditions::names_partition;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, timeout};
@@ -46,6 +46,28 @@ async fn writable(load: &mut Running) {
         let acked = load.acked_after(Instant::now() + Duration::from_millis(200));
         timeout(PATIENCE, acked).await.expect("every partition is writable").expect("the producers run");
     }
+}
+
+/// Takes away all that a gateway in a cut-off zone a would not reach, until its producers are sent to look for another leader.
+/// On a busy machine the gateway can lose its session just before, and then has no partition to answer for: that returns false.
+async fn redirects_when_isolated(cluster: &mut Cluster, client: &Client) -> bool {
+    let config =
+        ProducerConfig { delivery_timeout: Duration::from_secs(1), idempotent: false, ..ProducerConfig::default() };
+    let producer = client.producer(config).expect("a producer");
+    let send = async || producer.send("probe", Some(0), Record::value("x")).await?.await;
+    timeout(PATIENCE, async { while send().await.is_err() {} }).await.expect("the partition is writable");
+    let others = ["metadata-1", "bookie-3", "bookie-4"];
+    for node in others {
+        cluster.signal(node, Signal::Kill).await.expect("killed");
+    }
+    let redirected = async {
+        while !send().await.expect_err("one zone acks nothing").to_string().contains("may have another leader") {}
+    };
+    let redirected = timeout(Duration::from_secs(30), redirected).await.is_ok();
+    for node in others {
+        cluster.restart(node).await.expect("restarted");
+    }
+    redirected
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,6 +129,12 @@ async fn the_loss_of_one_zone_stops_nothing_and_the_loss_of_two_pages() {
     }
     writable(&mut load).await;
     block_in_place(|| until("the page ends", || offline(&cluster) == Ok(Vec::new())));
+
+    client.admin().create_topic("probe", 1, &[]).await.expect("created");
+    let began = Instant::now();
+    while !redirects_when_isolated(&mut cluster, &client).await {
+        assert!(began.elapsed() < PATIENCE, "an isolated gateway keeps its producers waiting");
+    }
     let promises = load.stop().await.expect("every producer finishes");
     let verdict = workload::judge(&client, "orders", PARTITIONS, promises).await.expect("readable");
     assert!(verdict.acked > 0 && verdict.faults().iter().all(|(_, fault)| fault.count == 0), "{verdict}");

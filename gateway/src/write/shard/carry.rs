@@ -1,5 +1,7 @@
 //! Carrying out what partition cores ask for. Everything here returns at once; answers come back as messages.
 
+use std::time::Duration;
+
 use esker_bookie_client::placement::{self, Candidate, Health};
 use esker_bookie_client::{ReadFailure, ReadRange};
 use esker_gateway_core::ask::{Answer as Answered, Enrol, Question};
@@ -15,6 +17,9 @@ use super::run::{Services, Shard};
 use super::slot::Slot;
 use crate::storage::bucket::object_entries;
 use crate::storage::tail::CachedEntry;
+
+/// Without acks and without the metadata quorum for this long, a leader assumes that its session has expired.
+const ISOLATED_AFTER: Duration = Duration::from_secs(3);
 
 /// What one partition's effects leave to be done when all of them have been looked at: first readers may see what is
 /// acked, then producers are told, so that a producer that reads finds its own records.
@@ -75,7 +80,12 @@ impl Shard {
                 self.services.metrics.stages.copied(done.since(came));
             }
         }
-        slot.handle.waits_since(slot.tickets.oldest(patience));
+        let oldest = slot.tickets.oldest(patience);
+        slot.handle.waits_since(oldest);
+        slot.is_isolated = self.zones.is_enforced()
+            && high_watermark.is_none()
+            && oldest.is_some_and(|came| done.since(came) >= ISOLATED_AFTER)
+            && self.services.store.quorum_silence() >= ISOLATED_AFTER;
         if high_watermark.is_some() {
             slot.starved = None;
         }

@@ -295,6 +295,7 @@ impl Shard {
             draining: None,
             assigned: true,
             starved: None,
+            is_isolated: false,
         };
         self.slots.insert(record.id, slot);
         self.services.metrics.partitions.inc();

@@ -30,6 +30,8 @@ pub(super) struct Slot {
     /// The record's owner as last told: is the partition meant for us?
     pub assigned: bool,
     pub starved: Option<Starved>,
+    /// Appends are not acked and the metadata quorum does not respond: this gateway's zone may be cut off.
+    pub is_isolated: bool,
 }
 
 /// No ack quorum of bookies takes entries of the partition.
@@ -97,6 +99,11 @@ impl Slot {
 
     /// What producers are told when bookies have been missing for so long that waiting in silence helps nobody.
     pub fn starving(&self, now: Time) -> Option<Outcome> {
+        if self.is_isolated {
+            // The other zones have probably elected a new leader. Kafka clients look for it only after this error.
+            let reason = "this gateway reaches neither an ack quorum of bookies nor the metadata quorum; the partition may have another leader";
+            return Some(refuse(ErrorCode::Moved, reason));
+        }
         let starved = self.starved.as_ref().filter(|starved| now >= starved.since + PATIENCE)?;
         Some(refuse(ErrorCode::NotEnoughBookies, &starved.reason))
     }
