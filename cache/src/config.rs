@@ -111,7 +111,7 @@ impl PoolConfig {
             return Err(format!("{name}.ssd is {}: must be 0 or at least {SSD_MIN}", self.ssd));
         }
         if self.ssd.0 != 0 && !with_dir {
-            return Err(format!("{name}.ssd is {}, but ssd-dir is empty: name a folder for it", self.ssd));
+            return Err(format!("{name}.ssd is {}, but ssd-dir is empty: set it to a directory", self.ssd));
         }
         if self.write_queue < ByteCount::mib(4) || self.write_queue > ByteCount::gib(4) {
             return Err(format!("{name}.write-queue is {}: must be 4MiB to 4GiB", self.write_queue));

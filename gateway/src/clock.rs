@@ -61,7 +61,7 @@ impl Ages {
             match doubt {
                 Some(ahead) => tracing::warn!(
                     ?ahead,
-                    "this machine's clock has leapt: nothing is deleted on its word until it has stood by it for up to a day"
+                    "system clock jumped forward; retention ignores the jump for up to 24 h; check NTP"
                 ),
                 None => tracing::info!("this machine's clock is believed again"),
             }

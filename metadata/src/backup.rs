@@ -194,9 +194,9 @@ impl Backups {
                 plan.unpruned = plan.unpruned.saturating_add(1);
                 match plan.unpruned {
                     n if n == 2 || (n >= 64 && n.is_power_of_two()) => tracing::warn!(
-                        %error, failures = n, "old copies of the metadata can't be deleted: see what the bucket refuses"
+                        %error, failures = n, "cannot delete old metadata backups: run `esker bucket check`"
                     ),
-                    _ => tracing::debug!(%error, "old copies of the metadata stay until the next one is written"),
+                    _ => tracing::debug!(%error, "keeping old metadata backups until the next one is written"),
                 }
             }
         }

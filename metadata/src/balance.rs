@@ -104,7 +104,7 @@ async fn ask(pool: &Pool, gateway: &Address) -> Option<Option<GatewayLoad>> {
         Ok(load) => Some(Some(load)),
         Err(RpcError::Remote(info)) if info.error_code() == Some(ErrorCode::UnknownOpcode) => Some(None),
         Err(error) => {
-            tracing::debug!(%gateway, %error, "a gateway does not tell its load");
+            tracing::debug!(%gateway, %error, "a gateway did not report its load");
             None
         }
     }

@@ -357,7 +357,7 @@ impl Controller {
             }
             Event::Dead(session) => {
                 let believed = self.lease.sessions.lock().found_dead(self.lease.now(), session);
-                tracing::info!(%session, believed, "the process behind a session is gone");
+                tracing::info!(%session, believed, "a node's process has exited; ending its session");
                 Due { assign: believed, level: false }
             }
             Event::Moved { partition, well } => {

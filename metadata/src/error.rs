@@ -13,18 +13,19 @@ pub enum StartError {
     #[error("metadata data-dir {path} is in use by another process", path = path.display())]
     InUse { path: PathBuf },
     #[error(
-        "metadata log {path} can't be read: {reason}; if the disk is damaged, empty data-dir and add this node anew",
+        "metadata log {path} can't be read: {reason}; if the disk is damaged, empty data-dir and add this node \
+         again",
         path = path.display()
     )]
     Log { path: PathBuf, reason: String },
     #[error(
-        "metadata snapshot {path} can't be read: {reason}; if the disk is damaged, empty data-dir and add this node \
-         anew",
+        "metadata snapshot {path} can't be read: {reason}; if the disk is damaged, empty data-dir and add this \
+         node again",
         path = path.display()
     )]
     Snapshot { path: PathBuf, reason: String },
     #[error(
-        "metadata data-dir {path} holds snapshots but no log: half of it is lost; empty it and add this node anew",
+        "metadata data-dir {path} holds snapshots but no log: it is incomplete; empty it and add this node again",
         path = path.display()
     )]
     HalfEmpty { path: PathBuf },

@@ -312,7 +312,7 @@ impl Server {
         }
         match self.applied.read(|state| state.cluster().is_some()) {
             true => Ok(()),
-            false => Err("the cluster is not made yet: esker cluster init".to_owned()),
+            false => Err("the cluster is not bootstrapped yet: run `esker cluster init`".to_owned()),
         }
     }
 
@@ -529,7 +529,7 @@ async fn guard(raft: Raft, fault: Arc<Mutex<Option<String>>>, cancel: Cancellati
         if let Err(fatal) = &metrics.borrow_and_update().running_state {
             let reason = format!("metadata: {fatal}");
             if !cancel.is_cancelled() {
-                tracing::error!(reason, "this metadata node can't go on");
+                tracing::error!(reason, "this metadata node cannot continue");
                 *fault.lock() = Some(reason);
             }
             return;

@@ -53,7 +53,7 @@ pub type OnReady = Box<dyn Fn(FileId, io::Result<DiskFile>) + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 pub enum NoSpace {
     /// There is none now, and after [`Space::let_go`] nobody waits for it.
-    #[error("there is no room on the disk")]
+    #[error("the disk is full")]
     Full,
     #[error(transparent)]
     Disk(#[from] io::Error),

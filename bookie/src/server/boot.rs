@@ -90,7 +90,8 @@ fn report(restored: &Restored, took: std::time::Duration) {
                 unknown,
                 files,
                 segments,
-                "the journal has lost acknowledged data: what is not known for sure is repaired from other copies"
+                "the journal has lost acknowledged data: the affected segments will be repaired from other \
+                 replicas"
             );
         }
     }
@@ -171,7 +172,7 @@ pub(super) async fn open_journal(
     let journal = Journal::start(journal_config, state, superblock, spares, hooks, metrics)
         .map_err(|error| StartError::io(config, error))?;
     if !journal.open_if_room().await? {
-        tracing::warn!("the bookie starts on a full disk: it answers reads, and takes entries once there is room");
+        tracing::warn!("starting on a full disk: the bookie serves reads, and accepts writes when space is free");
     }
     Ok(journal)
 }

@@ -29,26 +29,27 @@ pub enum IdentityError {
     )]
     OtherCluster { found: ClusterId, wanted: ClusterId },
     #[error(
-        "the data directory has journal files and no cookie: restore the cookie, or empty the directory to start anew"
+        "the data directory has journal files and no cookie: restore the cookie, or empty the directory to start \
+         as a new bookie"
     )]
     NoCookie,
     #[error(
-        "the cluster knows this bookie with data (instance {registered}), but the data directory is empty: mount the \
-         right disk; if the data is gone for good, run `esker bookie replace NAME` (or set new-instance = true) and \
-         it is rebuilt from other copies"
+        "the cluster knows this bookie with data (instance {registered}), but the data directory is empty: mount \
+         the right disk; if the data is permanently lost, run `esker bookie replace NAME` (or set new-instance = \
+         true) to rebuild it from other replicas"
     )]
     Wiped { registered: InstanceId },
     #[error(
-        "the data directory holds instance {found}, the cluster knows this bookie as instance {registered}: mount the \
-         right disk or use the right node-name; to give the registered data up, empty the directory and run \
-         `esker bookie replace NAME`"
+        "the data directory holds instance {found}, the cluster knows this bookie as instance {registered}: mount \
+         the right disk or use the right node-name; to declare the registered data lost, empty the directory and \
+         run `esker bookie replace NAME`"
     )]
     OtherInstance { found: InstanceId, registered: InstanceId },
-    #[error("instance {0} was declared lost and may not come back: empty the data directory to start anew")]
+    #[error("instance {0} was declared lost and cannot rejoin: empty the data directory to start as a new bookie")]
     Lost(InstanceId),
     #[error(
-        "the cluster does not know instance {0} under this name, though it was registered once: check node-name and \
-         the metadata addresses; if the node was forgotten, empty the data directory to start anew"
+        "the cluster does not know instance {0} under this name, though it was registered once: check node-name \
+         and the metadata addresses; if the node was forgotten, empty the data directory to start as a new bookie"
     )]
     Unknown(InstanceId),
 }

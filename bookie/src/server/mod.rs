@@ -267,7 +267,7 @@ impl Server {
         }
         match self.journal.look(|state| (state.is_poisoned(), state.is_open())) {
             (true, _) => Err("the journal failed".to_owned()),
-            (false, false) => Err("the disk is full: the journal waits for room".to_owned()),
+            (false, false) => Err("the disk is full: the journal is waiting for free space".to_owned()),
             (false, true) => Ok(()),
         }
     }

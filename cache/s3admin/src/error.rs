@@ -14,7 +14,7 @@ pub enum Error {
     Credentials { action: &'static str, detail: String },
     #[error("can't {action}: the bucket is in another region: put region=... into the URL ({detail})")]
     Region { action: &'static str, detail: String },
-    #[error("can't {action}: the name is taken by somebody else: choose another bucket ({detail})")]
+    #[error("can't {action}: another account owns this bucket name: choose another bucket ({detail})")]
     Taken { action: &'static str, detail: String },
     /// This store has no such thing.
     #[error("can't {action}: the store does not know how ({detail})")]

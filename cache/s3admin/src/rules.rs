@@ -67,7 +67,7 @@ fn archives(rule: &LifecycleRule, id: &str) -> Option<String> {
     };
     let moved = rule.transitions().iter().find(|moved| moved.storage_class().is_some_and(away))?;
     let class = moved.storage_class().map_or("an archive", |class| class.as_str());
-    Some(format!("rule {id:?} moves objects to {class}, from where nobody can read them"))
+    Some(format!("rule {id:?} moves objects to {class}, where they cannot be read"))
 }
 
 #[cfg(test)]

@@ -370,7 +370,7 @@ async fn hybrid(name: &'static str, config: &PoolConfig, engine: IoEngine, dir: 
     match build(name, config, Box::new(PsyncIoEngineConfig::new()), dir).await {
         Ok(cache) => Some(cache),
         Err(error) => {
-            tracing::warn!(pool = name, %error, "the cache can't use its SSD folder: it works in memory only");
+            tracing::warn!(pool = name, %error, "the cache can't use its SSD directory: it works in memory only");
             None
         }
     }

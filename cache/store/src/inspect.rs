@@ -141,7 +141,7 @@ fn locate(what: &str, config: StoreConfig) -> Result<(Source, String), Error> {
             Location::File { dir } => dir,
             location => {
                 let Some((store, key)) = location.split_key() else {
-                    let detail = "the URL names a store: put the object's key behind it";
+                    let detail = "the URL names only a bucket: append the object's key";
                     return Err(Error::new(Kind::Invalid, "read", what, detail));
                 };
                 return Ok((

@@ -22,14 +22,14 @@ pub fn certificate(data: &Path, listen: &str, advertised: &[String]) -> Result<(
     if authority.check(ADMIN, &[]).is_err()
         && let Err(error) = authority.issue("admin", ADMIN, &["localhost".to_owned()], &folder)
     {
-        tracing::warn!("{error:#}; there is no administrator's certificate");
+        tracing::warn!("{error:#}; no admin certificate was written");
     }
     let names = names(listen, advertised);
     let Err(why) = authority.check(NAME, &names) else { return Ok(()) };
     let there = folder.join(format!("{NAME}.pem")).exists();
     match authority.issue("gateway", NAME, &names, &folder) {
         // The old one may do for most clients: a full disk is no reason to stay away.
-        Err(error) if there => tracing::warn!("{error:#}; the certificate stays as it was, which is {why:#}"),
+        Err(error) if there => tracing::warn!("{error:#}; keeping the current certificate, which is {why:#}"),
         issued => drop(issued?),
     }
     Ok(())

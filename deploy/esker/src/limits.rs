@@ -18,8 +18,8 @@ pub fn raise() {
     if let Some(files) = files.filter(|files| *files < FILES_WANTED) {
         tracing::warn!(
             files,
-            "this process may open few files, and every connection is one: raise the hard limit (LimitNOFILE of its unit, \
-             or ulimit -n)"
+            "the limit on open files is low, and each connection needs one: raise the hard limit (LimitNOFILE in \
+             systemd, or ulimit -n)"
         );
     }
     if let Err(error) = size_is_an_error() {

@@ -40,7 +40,7 @@ pub struct Profile {
 pub fn folder() -> Result<PathBuf> {
     let named = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
     let config = named.or_else(|| Some(std::env::home_dir()?.join(".config")));
-    Ok(config.context("there is no home folder for profiles: set XDG_CONFIG_HOME")?.join("esker/clusters"))
+    Ok(config.context("there is no home directory for profiles: set XDG_CONFIG_HOME")?.join("esker/clusters"))
 }
 
 /// In order.
@@ -112,14 +112,17 @@ impl Profile {
 
 fn path(folder: &Path, name: &str) -> Result<PathBuf> {
     let is_plain = !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
-    ensure!(is_plain, "{name:?} can't name a cluster: take letters, digits, -, _ and .");
+    ensure!(is_plain, "invalid profile name {name:?}: use letters, digits, -, _ and .");
     Ok(folder.join(format!("{name}.toml")))
 }
 
 fn existing(folder: &Path, name: &str) -> Result<PathBuf> {
     let path = path(folder, name)?;
     if !path.exists() {
-        bail!("no cluster is named {name}: `esker profile list` shows those that are, `esker profile set` names one");
+        bail!(
+            "no cluster is named {name}: `esker profile list` lists the profiles, and `esker profile set` creates \
+             one"
+        );
     }
     Ok(path)
 }

@@ -52,10 +52,7 @@ impl Authority {
     pub fn create(folder: &Path, cluster: &str) -> Result<Self> {
         let authority = Self { folder: folder.to_owned() };
         if authority.key_path().exists() {
-            bail!(
-                "{} exists already; remove it first if you mean to replace the authority",
-                authority.key_path().display()
-            );
+            bail!("{} exists already; remove it first to replace the CA", authority.key_path().display());
         }
         fs::create_dir_all(folder).with_context(|| format!("can't create {}", folder.display()))?;
         let key = KeyPair::generate()?;
@@ -78,11 +75,7 @@ impl Authority {
         let authority = Self { folder: folder.to_owned() };
         for path in [authority.key_path(), authority.certificate_path()] {
             if !path.exists() {
-                bail!(
-                    "{} is missing; make an authority with `esker tls init --dir {}`",
-                    path.display(),
-                    folder.display()
-                );
+                bail!("{} is missing; create a CA with `esker tls init --dir {}`", path.display(), folder.display());
             }
         }
         Ok(authority)
@@ -97,9 +90,9 @@ impl Authority {
 
     /// Issues a certificate for a node or client. Role and name travel as `esker://CLUSTER/ROLE/NAME`.
     pub fn issue(&self, role: &str, name: &str, hosts: &[String], into: &Path) -> Result<Issued> {
-        let ca_key = KeyPair::from_pem(&read(&self.key_path())?).context("the authority's key does not parse")?;
-        let issuer = Issuer::from_ca_cert_der(&self.own_certificate()?, ca_key)
-            .context("the authority's certificate does not parse")?;
+        let ca_key = KeyPair::from_pem(&read(&self.key_path())?).context("cannot parse the CA's key")?;
+        let issuer =
+            Issuer::from_ca_cert_der(&self.own_certificate()?, ca_key).context("cannot parse the CA's certificate")?;
         let mut params =
             CertificateParams::new(hosts.to_vec()).context("a --san is neither a host name nor an address")?;
         params.distinguished_name.push(DnType::CommonName, name);
@@ -153,7 +146,7 @@ impl Authority {
             UnixTime::since_unix_epoch(std::time::Duration::from_secs(UnixTime::now().as_secs() + SPARE_SECONDS));
         let (leaf, algorithms) = (ParsedCertificate::try_from(&leaf)?, provider.signature_verification_algorithms.all);
         verify_server_cert_signed_by_trust_anchor(&leaf, &roots, &[], later, algorithms)
-            .context("of another authority, or about to end")?;
+            .context("from another CA, or about to expire")?;
         for host in hosts {
             verify_server_name(&leaf, &ServerName::try_from(host.as_str())?)
                 .with_context(|| format!("not for {host}"))?;

@@ -158,7 +158,7 @@ pub enum ReadError {
     #[error("offset {offset} is not in the log, which holds {log_start} to {high_watermark}")]
     OutOfRange { offset: Offset, log_start: Offset, high_watermark: Offset },
     /// Records are permanently lost. Reading can continue at `to` if that is acceptable.
-    #[error("records {from} to {to} (exclusive) are lost for good; read on from {to} if that is acceptable")]
+    #[error("records {from} to {to} (exclusive) are permanently lost; continue at {to} if that is acceptable")]
     DataLoss { from: Offset, to: Offset },
     /// The received data failed its checksum or skipped offsets. None of it was returned.
     #[error("at offset {offset}: {reason}")]

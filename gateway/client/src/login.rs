@@ -54,9 +54,17 @@ impl Control {
             Some(Identity::Tokens(tokens)) => self.show(mechanisms, tokens).await?,
             Some(Identity::Certificate { chain, .. }) => {
                 let chain = chain.display();
-                return Err(Error::Config(format!("{} wants a login, and takes none by {chain}", self.server)));
+                return Err(Error::Config(format!(
+                    "{} requires SASL authentication, and does not accept the certificate {chain}",
+                    self.server
+                )));
             }
-            None => return Err(Error::Config(format!("{} wants a login: name a user and a password", self.server))),
+            None => {
+                return Err(Error::Config(format!(
+                    "{} requires authentication: specify a user and a password",
+                    self.server
+                )));
+            }
         };
         Ok(Some(done.lifetime_ms).filter(|lifetime| *lifetime > 0).map(Duration::from_millis))
     }
@@ -80,7 +88,7 @@ impl Control {
         if !mechanisms.iter().any(|mechanism| mechanism == BY_TOKEN) {
             return Err(self.others(mechanisms));
         }
-        let token = tokens.next().await.map_err(|why| Error::Config(format!("no token to log in with: {why}")))?;
+        let token = tokens.next().await.map_err(|why| Error::Config(format!("cannot obtain a token: {why}")))?;
         let answer = self.tell(BY_TOKEN, format!("n,,\x01auth=Bearer {token}\x01\x01").into_bytes()).await?;
         if answer.done {
             return Ok(answer);
@@ -106,7 +114,7 @@ impl Control {
         let frame = Frame::new(opcode::LOGIN, self.request, &login);
         write_frame(&mut self.send, &frame).await.map_err(|e| lost(e.to_string()))?;
         let answer = self.receive.next().await.map_err(|e| lost(e.to_string()))?;
-        let answer = answer.ok_or_else(|| lost("closed during the login".to_owned()))?;
+        let answer = answer.ok_or_else(|| lost("closed during authentication".to_owned()))?;
         if answer.is_error() {
             return Err(Error::Refused(RemoteError::of(&answer).map_err(|e| self.protocol(&e.to_string()))?));
         }
@@ -131,7 +139,7 @@ pub(crate) async fn stay(
             Ok(None) => break,
             Err(error) => {
                 // The next connection says so to whoever needs one.
-                tracing::debug!(server = control.server, %error, "could not log in again");
+                tracing::debug!(server = control.server, %error, "reauthentication failed");
                 break;
             }
         }

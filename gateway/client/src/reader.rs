@@ -361,7 +361,7 @@ impl Reader {
         let opened = match self.client.cluster.owner(&self.topic, self.partition).await {
             Ok(Some(owner)) => self.open_at(&owner, false).await,
             Ok(None) => Opened::Again(ReadError::Client(Error::Unreachable(format!(
-                "nobody owns {}/{} at the moment",
+                "{}/{} currently has no leader",
                 self.topic, self.partition
             )))),
             Err(error) if error.retryable() => Opened::Again(error.into()),

@@ -38,7 +38,7 @@ impl Default for TransactionConfig {
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum TransactionError {
     /// A record could not be stored, so the transaction was aborted. Begin a new one.
-    #[error("the transaction was taken back: {0}")]
+    #[error("the transaction was aborted: {0}")]
     TakenBack(SendError),
     /// Another producer has the transactional id, or the transaction timed out. The transaction is aborted, and this
     /// producer cannot be used any more.
@@ -93,7 +93,7 @@ enum State {
 
 /// An open transaction. Dropping it aborts it.
 #[derive(Debug)]
-#[must_use = "a transaction that is dropped is taken back"]
+#[must_use = "a transaction that is dropped is aborted"]
 pub struct Transaction<'a> {
     of: &'a mut TransactionalProducer,
     /// It has offsets.

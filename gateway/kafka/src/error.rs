@@ -19,7 +19,7 @@ pub enum DecodeError {
     TagsTooLarge(usize),
     #[error("more than {0} bytes of memory would be needed for what is not record data")]
     TooLarge(usize),
-    #[error("{0} bytes are left over behind the last field")]
+    #[error("{0} bytes are left over after the last field")]
     Trailing(usize),
     #[error("version {0} is not known")]
     Version(i16),

@@ -67,7 +67,7 @@ async fn asked(caller: Caller<'_>, node: &Node, name: &str, ask: AskAbout) -> Re
     };
     answer.map_err(|error| match error {
         RpcError::Remote(info) if info.error_code() == Some(ErrorCode::UnknownOpcode) => {
-            let text = format!("{name} is of an older version, which tells nothing of itself: upgrade it");
+            let text = format!("{name} runs an older version, which does not report its details: upgrade it");
             ErrorInfo::new(ErrorCode::UnsupportedVersion, text)
         }
         RpcError::Remote(info) => info,

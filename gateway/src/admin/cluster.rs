@@ -62,7 +62,7 @@ pub async fn plan(caller: Caller<'_>, _: GetPlan) -> Result<Plan, ErrorInfo> {
         Ok(_) => Err(unavailable("the metadata leader gave another answer".to_owned())),
         Err(RpcError::Remote(info)) if info.error_code() == Some(ErrorCode::UnsupportedVersion) => Err(ErrorInfo::new(
             ErrorCode::UnsupportedVersion,
-            "the metadata leader is of an older version, which tells no plan",
+            "the metadata leader runs an older version, which does not report a plan",
         )),
         Err(error) => Err(unavailable(format!("the metadata leader does not answer: {error}"))),
     }

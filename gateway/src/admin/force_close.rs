@@ -48,10 +48,10 @@ pub async fn force_close(caller: Caller<'_>, request: ForceClose) -> Result<Forc
     let Loss { record, open, closed } = Loss::of(gateway, &handle)?;
     let (partition, epoch) = (record.id, record.epoch);
     if open.is_none() && closed.is_empty() {
-        let message = "there is nothing to give up: bookies that live have every record of the partition";
+        let message = "there is nothing to declare lost: live bookies have every record of the partition";
         return Err(ErrorInfo::new(ErrorCode::Precondition, message));
     }
-    tracing::warn!(%partition, segments = closed.len(), ?open, "an operator gives up records that no live bookie has");
+    tracing::warn!(%partition, segments = closed.len(), ?open, "an operator is declaring records lost that no live bookie has");
     // Recorded first: the shard completes the close even if this request fails or times out.
     caller.audit_operation(format!(
         "force-close {}",
@@ -103,7 +103,7 @@ async fn hole(gateway: &Gateway, before: &PartitionRecord) -> Result<(Offset, Of
     })??;
     let hole = now.lost.iter().rev().find(|lost| lost.to > before.next_offset);
     hole.map(|lost| (lost.from.max(before.next_offset), lost.to)).ok_or_else(|| {
-        let message = "a bookie came back, and the segment was recovered whole: nothing was given up";
+        let message = "a bookie returned and the whole segment was recovered: nothing was declared lost";
         ErrorInfo::new(ErrorCode::Precondition, message)
     })
 }

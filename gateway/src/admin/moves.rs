@@ -116,7 +116,7 @@ pub async fn move_here(
         }
         Err(_) => {
             let message =
-                format!("partition {partition} was not seen ready at its new owner in time; its record will tell");
+                format!("partition {partition} was not ready at its new leader in time; check `esker partition list`");
             Err(ErrorInfo::new(ErrorCode::TimedOutUnknown, message))
         }
     }

@@ -47,7 +47,7 @@ pub async fn replace_bookie(caller: Caller<'_>, request: ReplaceBookie) -> Resul
     caller.demand(Operation::Alter, Resource::Cluster)?;
     let lost = caller.gateway.cluster.view.read(|state| to_lose(state, &request))?;
     let (revision, _) = caller.propose(lost).await?;
-    tracing::warn!(bookie = request.name, by = %caller.principal.name, "the disk of a bookie was given up");
+    tracing::warn!(bookie = request.name, by = %caller.principal.name, "a bookie's disk was declared lost");
     Ok(Done { revision })
 }
 
@@ -55,7 +55,10 @@ fn to_lose(state: &State, ReplaceBookie { name, force }: &ReplaceBookie) -> Resu
     let bookie = state.bookie_by_name(name).ok_or_else(|| unknown("bookie", name))?;
     let refuse = |why: String| Err(ErrorInfo::new(ErrorCode::Precondition, why));
     if bookie.session.is_some() {
-        return refuse(format!("{name} lives, with its disk: `esker bookie drain {name} --wait`, then stop it"));
+        return refuse(format!(
+            "cannot replace the disk of {name} while it is running: run `esker bookie drain {name} --wait`, stop \
+             it, then retry"
+        ));
     }
     if let Some(segment) = state.duty(bookie.id).example.filter(|_| !force) {
         let record = state.partition(segment.partition);

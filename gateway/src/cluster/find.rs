@@ -110,7 +110,7 @@ fn may_be_lag(error: &ErrorInfo) -> bool {
 fn find(state: &State, name: &PartitionName) -> Result<Arc<PartitionRecord>, ErrorInfo> {
     let topic = state.topic_by_name(&name.topic).ok_or_else(|| unknown_topic(&name.topic))?;
     if !name.topic_id.is_empty() && TopicId::from_slice(&name.topic_id) != Some(topic.id) {
-        let message = format!("topic {:?} was deleted and made again: its id is {} now", name.topic, topic.id);
+        let message = format!("topic {:?} was deleted and recreated: its id is {} now", name.topic, topic.id);
         return Err(ErrorInfo::new(ErrorCode::UnknownTopicId, message));
     }
     let id = usize::try_from(name.partition).ok().and_then(|index| topic.partitions.get(index));
@@ -127,7 +127,7 @@ fn find(state: &State, name: &PartitionName) -> Result<Arc<PartitionRecord>, Err
 }
 
 pub fn unknown_topic(name: &str) -> ErrorInfo {
-    ErrorInfo::new(ErrorCode::UnknownTopic, format!("there is no topic {name:?}; `esker topic create` makes one"))
+    ErrorInfo::new(ErrorCode::UnknownTopic, format!("there is no topic {name:?}; create it with `esker topic create`"))
 }
 
 /// Who owns a partition, with the addresses of its door.

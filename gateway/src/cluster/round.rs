@@ -129,7 +129,7 @@ impl Round {
             // It lives. A version that does not know the question has nothing to tell.
             Err(RpcError::Remote(_)) => Some(Conditions::default()),
             Err(error) => {
-                tracing::debug!(%address, %error, "a node does not tell its conditions");
+                tracing::debug!(%address, %error, "a node did not report its conditions");
                 None
             }
         }

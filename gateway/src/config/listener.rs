@@ -91,7 +91,7 @@ impl ListenerConfig {
         }
         if let Some(telling) = self.login.iter().find(|mechanism| mechanism.tells() && !self.has_tls()) {
             let name = telling.name().to_lowercase();
-            return Err(format!("{key}.login has {name}, which others could read: set {key}.cert and {key}.key too"));
+            return Err(format!("{key}.login has {name}, which requires TLS: set {key}.cert and {key}.key too"));
         }
         Names::new(&self.principal).map(drop).map_err(|why| format!("{key}.principal: {why}"))
     }

@@ -307,7 +307,7 @@ impl Config {
             && ([&self.kafka.login, &self.quic.login].into_iter().any(|login| by_token(login))
                 || self.listeners.values().any(|l| by_token(&l.login)))
         {
-            return Err("tokens.keys must be set: a login has oauthbearer".to_owned());
+            return Err("tokens.keys must be set, because a listener's login includes oauthbearer".to_owned());
         }
         for (name, listener) in &self.listeners {
             let known = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') && (1..=64).contains(&name.len());
@@ -376,7 +376,8 @@ impl QuicConfig {
         }
         if self.login.contains(&Mechanism::Plain) {
             return Err(
-                "quic.login takes scram-sha-256, scram-sha-512 and oauthbearer: a password need not be told here"
+                "quic.login takes scram-sha-256, scram-sha-512 and oauthbearer; plain is not supported on this \
+                 listener"
                     .to_owned(),
             );
         }

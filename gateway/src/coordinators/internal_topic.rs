@@ -50,7 +50,7 @@ impl InternalTopic {
             Ok(_) => Ok(()),
             Err(error) if error.error_code() == Some(ErrorCode::TopicExists) => Ok(()),
             Err(error) => {
-                tracing::warn!(reason = error.message, "the topic of {} could not be made", self.what);
+                tracing::warn!(reason = error.message, "cannot create the internal topic for {}", self.what);
                 Err(ErrorCode::CoordinatorUnavailable)
             }
         }

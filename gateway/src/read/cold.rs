@@ -71,7 +71,7 @@ impl ColdReader {
                     (bucket, found)
                 };
                 let Some((bucket, found)) = self.path.storage.replay_threads.run(read).await else {
-                    return Err(ErrorInfo::new(ErrorCode::OffsetNotAvailable, "the read was given up"));
+                    return Err(ErrorInfo::new(ErrorCode::OffsetNotAvailable, "the read was cancelled"));
                 };
                 match found {
                     Ok(found) if !found.is_empty() => {
@@ -177,7 +177,7 @@ impl ColdReader {
 
     fn object(&self, offset: Offset, place: &SegmentPlace) -> Result<BucketCursor, ReadError> {
         let Some(object) = place.object.clone() else {
-            let message = format!("segment {} has neither copies nor an object", place.segment);
+            let message = format!("segment {} has neither replicas nor an object", place.segment);
             return Err(ErrorInfo::new(ErrorCode::OffsetNotAvailable, message));
         };
         BucketCursor::at_object(&self.path, offset, place.segment, object, place.end_offset)
@@ -236,7 +236,7 @@ impl ColdReader {
                 Ok(read) => read,
                 Err(_) => Err(ReadFailure::Failed {
                     segment: cursor.place.stored,
-                    reason: "the read was given up".to_owned(),
+                    reason: "the read was cancelled".to_owned(),
                 }),
             },
             None => {

@@ -134,7 +134,7 @@ async fn ask(path: &ReadPath, owner: SessionId, partitions: Vec<u64>) -> (Vec<Pa
             let asked =
                 path.cluster.peers.ask(&address, Role::Gateway, opcode::gateway::OPEN_BYTES, &request, PATIENCE).await;
             asked.unwrap_or_else(|error| {
-                tracing::debug!(%address, %error, "a gateway does not tell the sizes of its open segments");
+                tracing::debug!(%address, %error, "a gateway did not report the sizes of its open segments");
                 OpenBytesAnswer::default()
             })
         }

@@ -57,7 +57,9 @@ pub async fn outside(path: &ReadPath, handle: &Handle, offset: Offset, news: New
     let epoch = match path.cluster.store.read(query).await {
         Ok(Answer::Partition(answer)) => answer.info.map(|info| info.record.epoch),
         _ => {
-            let message = format!("can't tell whether offset {offset} is beyond the end: metadata does not answer");
+            let message = format!(
+                "cannot determine whether offset {offset} is beyond the end: the metadata quorum does not respond"
+            );
             return ErrorInfo::new(ErrorCode::OffsetNotAvailable, message);
         }
     };

@@ -98,7 +98,7 @@ async fn create(cluster: &Cluster) -> Result<(), ErrorInfo> {
     };
     match cluster.propose_one(Command::CreateTopic(command)).await {
         Err(error) if error.error_code() != Some(ErrorCode::TopicExists) => Err(error),
-        _ => Err(ErrorInfo::new(ErrorCode::Recovering, "the topic has just been made")),
+        _ => Err(ErrorInfo::new(ErrorCode::Recovering, "the topic has just been created")),
     }
 }
 

@@ -109,7 +109,7 @@ impl Security {
             Rights::Observe => {
                 if !decide() {
                     self.metrics.rights_observed.inc();
-                    tracing::debug!(who = %principal.name, from = %principal.from, ?operation, name, "no rule allows it");
+                    tracing::debug!(who = %principal.name, from = %principal.from, ?operation, name, "no ACL allows it");
                 }
                 true
             }

@@ -58,8 +58,8 @@ impl Collector for Memory {
         for (part, bytes) in parts(&gateway) {
             family.get_or_create(&Part { part }).set(i64::try_from(bytes).unwrap_or(i64::MAX));
         }
-        let help = "Memory in use: metadata (rows of the local copy), partitions (state of those owned), appends (batches \
-                    under way), tail-cache, read-ahead, block-cache (of objects), page-cache (manifest pages and footers)";
+        let help = "Memory in use, by component: metadata, partitions, appends (batches in flight), tail-cache, \
+             read-ahead, block-cache, page-cache (manifest pages and footers)";
         let metric = encoder.encode_descriptor("accounted_bytes", help, None, family.metric_type())?;
         family.encode(metric)
     }

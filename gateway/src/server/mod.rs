@@ -304,8 +304,8 @@ fn warn_of_open_doors(config: &Config, bound: &Addresses) {
         let address = address.filter(|address| !address.ip().is_loopback());
         if let Some(address) = address.filter(|_| rights == Rights::Auto && !knows_callers) {
             tracing::warn!(
-                "whoever reaches {address} may read, change and delete everything: set {door}.login and make users, \
-                 or say {door}.rights=all"
+                "any client that can connect to {address} has full access: set {door}.login and create users, or \
+                 set {door}.rights=all to accept this"
             );
         }
     }

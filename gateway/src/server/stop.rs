@@ -133,8 +133,10 @@ impl Server {
         let name = command.name();
         match tokio::time::timeout(METADATA_WAIT, self.gateway.cluster.store.propose(vec![command])).await {
             Ok(Ok(_)) => return true,
-            Ok(Err(error)) => tracing::warn!(%error, command = name, "metadata was not told of the stop"),
-            Err(_) => tracing::warn!(command = name, "metadata was not told of the stop in time"),
+            Ok(Err(error)) => {
+                tracing::warn!(%error, command = name, "cannot report the shutdown to the metadata quorum")
+            }
+            Err(_) => tracing::warn!(command = name, "timed out reporting the shutdown to the metadata quorum"),
         }
         false
     }

@@ -36,8 +36,8 @@ impl Default for Stages {
 
 impl Stages {
     pub fn register(&self, registry: &mut Registry) {
-        let help = "Parts of the time from a batch's arrival to its answer: checked and let in (admission), waiting for its partition (queue), \
-                    until enough bookies have it on disk (copies)";
+        let help = "Produce latency by stage: validation and buffering (admission), waiting for the partition (queue), \
+             and replication to the ack quorum (copies)";
         registry.register("append_stage_seconds", help, self.family.clone());
     }
 
@@ -52,7 +52,7 @@ impl Stages {
 
     pub fn copied(&self, took: Duration) {
         self.copies.observe(took.as_secs_f64());
-        self.log_if_slow(took, "for its copies: look at the bookies and their disks");
+        self.log_if_slow(took, "for replication: check the bookies and their disks");
     }
 
     /// Not for admission, where waiting is how quotas and bounds work.

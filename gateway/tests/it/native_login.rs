@@ -38,7 +38,10 @@ fn read_orders() -> AclInfo {
 async fn a_native_client_logs_in_and_does_what_rules_allow() {
     let world = world().await;
     let without = within(Client::connect(world.client_config(&["gateway-1"]))).await;
-    assert!(matches!(&without, Err(Error::Config(reason)) if reason.contains("login")), "{without:?}");
+    assert!(
+        matches!(&without, Err(Error::Config(reason)) if reason.contains("requires authentication")),
+        "{without:?}"
+    );
     let wrong = log_in(&world, "root", "another").await;
     assert!(matches!(&wrong, Err(error) if error.code() == Some(ErrorCode::NotAuthorized)), "{wrong:?}");
 

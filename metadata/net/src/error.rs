@@ -11,7 +11,7 @@ use crate::address::Address;
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     /// Nobody listens there: the process is gone or was never started.
-    #[error("{address} refused the connection: nobody listens there")]
+    #[error("{address} refused the connection: nothing listens there")]
     Refused { address: Address },
     #[error("can't reach {address}: {source}")]
     Unreachable { address: Address, source: io::Error },
@@ -21,7 +21,7 @@ pub enum ConnectError {
     #[error("{address} refused us: {}", .info.message)]
     Rejected { address: Address, info: ErrorInfo },
     /// We looked at the peer's Hello or certificate and said no.
-    #[error("{address} is not who we want: {reason}")]
+    #[error("{address} has an unexpected identity: {reason}")]
     WrongPeer { address: Address, reason: String },
     #[error("tls with {address}: {reason}")]
     Tls { address: Address, reason: String },

@@ -70,7 +70,7 @@ impl Elections {
             self.contact.heard(Heard::Candidate);
             if self.majority_agrees(&candidacy).await {
                 self.metrics.campaign();
-                tracing::info!(node = self.me, "no leader is heard: this node stands for election");
+                tracing::info!(node = self.me, "no heartbeat from a leader: starting an election");
                 // An error means that raft has stopped.
                 if self.raft.trigger().elect().await.is_err() {
                     return;

@@ -34,7 +34,7 @@ impl PatientFile {
             match write() {
                 Err(error) if lacks_room(&error) && !self.stop.load(Ordering::Acquire) => {
                     if tries.is_multiple_of(TRIES_PER_LINE) {
-                        tracing::warn!(%error, "no room for the metadata's log: changes wait until the disk has some");
+                        tracing::warn!(%error, "the metadata disk is full: changes are blocked until space is free");
                     }
                     std::thread::sleep(RETRY);
                 }

@@ -105,7 +105,7 @@ async fn a_lost_log_beside_snapshots_is_refused() {
     std::fs::write(data.join("snapshots").join("00000000000000000009-0000000001-0.snapshot"), b"x").expect("written");
     let hub = cluster.hub.clone();
     let error = cluster.nodes[0].try_start(&hub).await.expect_err("refused").to_string();
-    assert!(error.contains("half of it is lost"), "{error}");
+    assert!(error.contains("it is incomplete"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

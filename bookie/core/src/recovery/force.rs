@@ -20,9 +20,9 @@ pub(super) enum Forced {
 /// Why nothing is given up. The recovery goes on as before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ForceRefusal {
-    #[error("bookie {} lives and has not answered yet: what it holds may be all that is missing", .0.bookie)]
+    #[error("bookie {} is running and has not responded yet: it may hold the missing records", .0.bookie)]
     Waiting(Member),
-    #[error("nothing has to be given up: its recovery goes on by itself")]
+    #[error("nothing needs to be declared lost: recovery continues automatically")]
     NotNeeded,
 }
 

@@ -70,7 +70,7 @@ impl Shared {
             return;
         }
         if state.wanted.is_none() && self.short.send_if_modified(std::mem::take) {
-            tracing::info!(dir = %self.config.dir.display(), "the journal has room again");
+            tracing::info!(dir = %self.config.dir.display(), "the journal has free space again");
             state.reminder.over();
         }
         self.work.wait(state);
@@ -86,7 +86,7 @@ impl Shared {
             let free =
                 dir::free_bytes(&self.config.dir).map_or_else(|e| e.to_string(), |free| ByteCount(free).to_string());
             let missing = ByteCount(state.missing(self.config.file_bytes));
-            tracing::warn!(%dir, %error, %free, %missing, "the journal waits for room, and goes on by itself once there is some");
+            tracing::warn!(%dir, %error, %free, %missing, "the disk is full; the journal resumes automatically when space is free");
         }
         state.failed = Some(Failed { error, until: Instant::now() + RETRY });
         self.ready.notify_all();

@@ -26,7 +26,7 @@ impl Upkeep {
                 Some(Ok(jobs)) => jobs,
                 Some(Err(error)) => {
                     // Also while the metadata nodes are older than this bookie.
-                    tracing::debug!(%error, "whether segments want copies is not known");
+                    tracing::debug!(%error, "cannot determine which segments are under-replicated");
                     continue;
                 }
             };
@@ -34,8 +34,8 @@ impl Upkeep {
                 let segment = job.segment.segment;
                 match self.cancel.run_until_cancelled(self.take_copy(job, &pool, &mut pace)).await {
                     None | Some(Err(Unrepaired::Stopping)) => return,
-                    Some(Ok(fetched)) => tracing::info!(%segment, fetched, "a missing copy was made here"),
-                    Some(Err(error)) => tracing::debug!(%segment, %error, "no copy made yet"),
+                    Some(Ok(fetched)) => tracing::info!(%segment, fetched, "re-replicated a segment to this bookie"),
+                    Some(Err(error)) => tracing::debug!(%segment, %error, "re-replication failed; retrying"),
                 }
             }
         }

@@ -103,7 +103,7 @@ impl Upkeep {
             unchanged.into_iter().filter(|segment| state.drop_segment(*segment).is_ok()).count()
         });
         if dropped > 0 {
-            tracing::info!(dropped, "copies dropped that the cluster does not need");
+            tracing::info!(dropped, "dropped replicas that the cluster no longer needs");
         }
         Ok(())
     }

@@ -91,7 +91,7 @@ impl Upkeep {
         }
         self.metrics.scrubbed(file.len, damaged);
         if damaged > 0 {
-            tracing::error!(file = %file.id, damaged, "the scrub found damaged entries: they are repaired from copies");
+            tracing::error!(file = %file.id, damaged, "the scrub found damaged entries: they will be repaired from other replicas");
         }
         Ok(())
     }

@@ -206,8 +206,7 @@ impl Store {
         Ok(match logs.difference(&copied).count() {
             _ if logs.is_empty() => None,
             0 => Some(
-                "consumer groups go on from copies of their offsets, and read again what they committed since"
-                    .to_owned(),
+                "consumer groups resume from their offset backups, and reprocess the records since then".to_owned(),
             ),
             lost => Some(format!(
                 "the consumer groups of {lost} of {} coordinators have lost their offsets, which were on storage nodes only: set \

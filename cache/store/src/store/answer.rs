@@ -86,7 +86,10 @@ impl Answer {
         match hint(code) {
             Some(hint) => format!("{status} {code}: {hint}; {message}"),
             None if code.is_empty() && !mute => {
-                format!("{status} and a page that no store wrote: check the endpoint, and what stands before it")
+                format!(
+                    "{status} with a body that is not from an object store: check the endpoint and any proxy in \
+                     front of it"
+                )
             }
             None if *status == 416 => format!("{status} {code}: it is shorter than it should be"),
             None => format!("{status} {code} {message}"),

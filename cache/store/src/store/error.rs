@@ -108,7 +108,7 @@ impl Kind {
             Self::Unreachable => "can't reach the store: check the endpoint and the network",
             Self::Timeout => "no answer in time",
             Self::Unavailable => "the store is overloaded or down",
-            Self::Conflict => "another request for this key is under way",
+            Self::Conflict => "another request for this key is in flight",
             Self::Exists => "the key is taken by another object",
             Self::BadAnswer => "the store's answer is cut short or malformed",
             Self::Damaged => "the object is damaged",

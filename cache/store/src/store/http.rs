@@ -78,7 +78,7 @@ impl Line {
         if !body.to_ascii_lowercase().windows(MD5.len()).any(|word| word == MD5.as_bytes()) {
             return Ok(HttpResponse::from_parts(head, body.into()));
         }
-        tracing::debug!("the bucket wants a checksum with each upload");
+        tracing::debug!("the bucket requires a checksum with each upload");
         self.wants_md5.store(true, Ordering::Relaxed);
         self.client.execute(summed(request).await?).await
     }

@@ -67,7 +67,7 @@ impl Location {
         match url.scheme() {
             "file" => {
                 query.only(&[])?;
-                let dir = url.to_file_path().map_err(|()| invalid(format!("not a folder of this machine: {FORMS}")))?;
+                let dir = url.to_file_path().map_err(|()| invalid(format!("not a local directory: {FORMS}")))?;
                 Ok(Self::File { dir })
             }
             scheme @ ("s3" | "gs" | "az") if host.is_empty() => {

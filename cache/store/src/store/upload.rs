@@ -236,7 +236,7 @@ impl Upload {
             if let Err(error) = result
                 && error.kind != Kind::NotFound
             {
-                tracing::warn!(%error, "an upload stays behind until the bucket's lifecycle rule removes it");
+                tracing::warn!(%error, "an incomplete upload remains until the bucket's lifecycle rule removes it");
             }
         })
     }

@@ -87,7 +87,7 @@ async fn what_is_no_object_is_called_by_its_name() {
     }
     assert!(said(dir.path().join("absent").display().to_string()).await.contains("no such object"));
     assert!(said(dir.path().display().to_string()).await.contains("not a file"));
-    assert!(said("s3://bucket".to_owned()).await.contains("names a store"));
+    assert!(said("s3://bucket".to_owned()).await.contains("names only a bucket"));
 }
 
 proptest! {

@@ -395,7 +395,7 @@ async fn what_a_recovery_gives_up_is_said() {
     let copy = CopyName { partition: PartitionId(P - 1), incarnation: 0, epoch: Epoch(1), end: 4 };
     lost.store.put(&copy.to_string(), Bytes::new(), Class::Background).await.expect("written");
     let notes = lost.plan().await.notes;
-    assert!(notes.iter().any(|note| note.contains("go on from copies")), "{notes:?}");
+    assert!(notes.iter().any(|note| note.contains("resume from their offset backups")), "{notes:?}");
     let outcome = plan.partitions.iter().find(|outcome| outcome.topic.name == "t").expect("there");
     assert_eq!((outcome.report.log_start, outcome.report.retired.clone()), (50, Some(LostRange { from: 0, to: 50 })));
 }

@@ -39,12 +39,12 @@ pub async fn run(command: Acl) -> Result<()> {
         }
         Acl::Delete { which, all, connect, output } => {
             if !all && which.principal.is_none() && which.resource.is_none() {
-                bail!("say which rules: --principal, --resource, or --all");
+                bail!("select the ACLs with --principal, --resource or --all");
             }
             let filter = filter(&which)?;
             let gone = connect::connect(&connect).await?.admin().delete_acls(&filter).await?;
             show(&gone, output.json);
-            eprintln!("{} rules are deleted", gone.len());
+            eprintln!("deleted {} ACLs", gone.len());
             Ok(())
         }
     }
@@ -72,7 +72,7 @@ async fn create(rule: Rule, permission: u32) -> Result<()> {
 fn number(known: &[(&str, u32)], text: &str, what: &str) -> Result<u32> {
     let found = known.iter().find(|(name, _)| *name == text).map(|(_, number)| *number);
     let names: Vec<&str> = known.iter().map(|(name, _)| *name).collect();
-    found.ok_or_else(|| anyhow!("there is no {what} {text:?}; there are {}", names.join(", ")))
+    found.ok_or_else(|| anyhow!("unknown {what} {text:?}; expected one of {}", names.join(", ")))
 }
 
 /// Kind, pattern and name. `*` alone is a name that means all.
@@ -81,7 +81,9 @@ fn resource(text: &str) -> Result<(u32, u32, String)> {
     let resource = number(&RESOURCES, kind, "kind of resource")?;
     match name.strip_suffix('*') {
         _ if kind == "cluster" && name.is_empty() => Ok((resource, LITERAL, CLUSTER.to_owned())),
-        _ if name.is_empty() || kind == "cluster" => bail!("{text:?} must be like topic:orders, or cluster alone"),
+        _ if name.is_empty() || kind == "cluster" => {
+            bail!("invalid resource {text:?}: expected TYPE:NAME, such as topic:orders, or cluster")
+        }
         Some(prefix) if !prefix.is_empty() => Ok((resource, PREFIXED, prefix.to_owned())),
         _ => Ok((resource, LITERAL, name.to_owned())),
     }

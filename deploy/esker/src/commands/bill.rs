@@ -9,7 +9,7 @@ use crate::args::Connect;
 
 pub async fn run(connect: &Connect, json: bool) -> Result<()> {
     let told = connect::connect(connect).await?.admin().bill().await;
-    let mut bill = top::of_newer(told, "makes no bill")?;
+    let mut bill = top::of_newer(told, "cannot estimate costs")?;
     bill.silent.iter().for_each(|gateway| eprintln!("{}", top::missing(gateway)));
     sort(&mut bill);
     if json {

@@ -80,7 +80,7 @@ async fn setup(url: &str, json: bool) -> Result<()> {
     let Location::S3(s3) = store.location() else {
         // Buckets of other clouds are made with their own tools; a folder is made by opening it.
         store.probe().await?;
-        eprintln!("{} is there; only S3 buckets need setting up", store.location().describe());
+        eprintln!("{} exists; only S3 buckets need setup", store.location().describe());
         if let Location::Google { bucket, prefix, .. } = store.location() {
             println!("{}", google_rule(bucket, prefix));
         }
@@ -115,8 +115,8 @@ fn google_rule(bucket: &str, prefix: &str) -> String {
     let action = json!({ "type": "AbortIncompleteMultipartUpload" });
     let rules = json!({ "rule": [{ "action": action, "condition": condition }] });
     eprintln!(
-        "uploads that a crash left unfinished cost until this rule removes them; with the bucket's others in one file, set \
-         it by `gcloud storage buckets update gs://{bucket} --lifecycle-file=FILE`:"
+        "incomplete uploads are billed until this rule removes them; merge it with the bucket's other rules and \
+         apply it with `gcloud storage buckets update gs://{bucket} --lifecycle-file=FILE`:"
     );
     rules.to_string()
 }

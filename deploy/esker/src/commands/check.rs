@@ -21,8 +21,8 @@ pub async fn run(args: Check) -> Result<()> {
         Err(gateways) => match by_metadata(&args.quorum).await {
             Ok(told) => conditions::merge(told.into_iter().chain([no_gateway(&args.connect)])),
             Err(metadata) => bail!(
-                "nobody answers. Gateways (--server): {gateways}. Metadata nodes (--metadata, --tls-ca, --tls-cert, \
-                 --tls-key): {metadata}"
+                "no node responds. Gateways (--server): {gateways}. Metadata nodes (--metadata, --tls-ca, \
+                 --tls-cert, --tls-key): {metadata}"
             ),
         },
     };
@@ -37,8 +37,8 @@ pub async fn run(args: Check) -> Result<()> {
     match needed {
         0 if !args.output.json && told.is_empty() => println!("all is well"),
         0 => {}
-        1 => bail!("a person is needed: RUNBOOKS.md tells what to do, by the word in front"),
-        n => bail!("a person is needed for {n} things: RUNBOOKS.md tells what to do, by the words in front"),
+        1 => bail!("1 condition needs operator action: look up its code in RUNBOOKS.md"),
+        n => bail!("{n} conditions need operator action: look up their codes in RUNBOOKS.md"),
     }
     Ok(())
 }
@@ -76,7 +76,7 @@ async fn by_gateway(to: &Connect) -> Result<Result<Vec<ConditionInfo>, String>> 
         Err(error) if is_rejection(&error) => return Err(error.into()),
         Ok(checked) => Ok(checked.conditions),
         Err(error) if error.code() == Some(ErrorCode::UnknownOpcode) => {
-            Err("the gateway is of an older version, which does not know conditions: upgrade it".to_owned())
+            Err("the gateway runs an older version, which does not report conditions: upgrade it".to_owned())
         }
         Err(error) => Err(error.to_string()),
     })
@@ -102,7 +102,7 @@ async fn ask(pool: &Pool, server: &str) -> Result<Vec<ConditionInfo>, String> {
     match asked.await {
         Ok(answer) => Ok(answer.conditions),
         Err(RpcError::Remote(info)) if info.error_code() == Some(ErrorCode::UnknownOpcode) => {
-            Err(format!("{server} is of an older version, which does not know conditions: upgrade it"))
+            Err(format!("{server} runs an older version, which does not report conditions: upgrade it"))
         }
         Err(error) => Err(format!("{server}: {}", anyhow!(error))),
     }
@@ -110,8 +110,8 @@ async fn ask(pool: &Pool, server: &str) -> Result<Vec<ConditionInfo>, String> {
 
 /// Metadata may not miss them yet, or they are there and out of our reach: either way somebody must look.
 fn no_gateway(to: &Connect) -> ConditionInfo {
-    let what = format!("no gateway answers at {}; this is what metadata nodes say", to.server.join(", "));
+    let what = format!("no gateway answers at {}; this report is from the metadata nodes", to.server.join(", "));
     let finding = Finding::new(Code::NoOwner, "gateways", what).severity(Severity::Page);
-    let finding = finding.next("Start gateways, or name one that lives with --server");
+    let finding = finding.next("Start gateways, or pass a running one with --server");
     Condition { finding, since: Time::ZERO }.told(Time::ZERO, "esker cluster check")
 }

@@ -89,7 +89,7 @@ fn keys(file: Option<PathBuf>, role: Option<RoleName>, all: bool) -> Result<()> 
     let role = match (role, &file) {
         (Some(role), _) => role,
         (None, Some(file)) => role_of(file)?,
-        (None, None) => bail!("say which role with --role metadata, bookie or gateway"),
+        (None, None) => bail!("specify the role with --role metadata, bookie or gateway"),
     };
     let layers = Layers { file, ..Layers::default() };
     let shown = match role {
@@ -107,7 +107,7 @@ async fn in_force(node: &str, args: &Show) -> Result<()> {
     let admin = connect::connect(&args.connect).await?.admin();
     let About { build, settings, .. } = match admin.about_node(role, name, AskAbout::default()).await {
         Err(error) if error.code() == Some(ErrorCode::UnknownOpcode) => {
-            bail!("the gateway is of an older version, which can't ask nodes for their settings: upgrade it")
+            bail!("the gateway runs an older version, which cannot query a node's configuration: upgrade it")
         }
         told => told?,
     };
@@ -144,6 +144,6 @@ fn role_of(file: &Path) -> Result<RoleName> {
     let mut found = roles.iter().filter(|(word, _)| table.contains_key(*word));
     match (found.next(), found.next()) {
         (Some((_, role)), None) => Ok(*role),
-        _ => bail!("{}: say which role it is for with --role metadata, bookie or gateway", file.display()),
+        _ => bail!("{}: specify its role with --role metadata, bookie or gateway", file.display()),
     }
 }

@@ -73,7 +73,7 @@ fn trust(options: &Connect) -> Result<Trust> {
     }
     match &options.ca {
         Some(path) if path.is_file() => Ok(Trust::CaFile(path.clone())),
-        Some(path) => bail!("{} is not a file; --ca takes the certificate of the cluster's authority", path.display()),
+        Some(path) => bail!("{} is not a file; --ca takes the cluster's CA certificate", path.display()),
         None => match DEFAULT_CAS.iter().map(PathBuf::from).find(|path| path.is_file()) {
             Some(path) => Ok(Trust::CaFile(path)),
             None => bail!(

@@ -22,7 +22,7 @@ pub async fn run(args: Args) -> Result<()> {
     let console = Console::new(cluster, identity, door.is_local())?;
     eprintln!("open {} in a browser; stop with Ctrl-C", door.url());
     tokio::select! {
-        () = door.serve(console, CancellationToken::new()) => bail!("the console has stopped by itself"),
+        () = door.serve(console, CancellationToken::new()) => bail!("the console stopped unexpectedly"),
         stopped = asked_to_stop() => stopped,
     }
 }

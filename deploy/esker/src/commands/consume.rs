@@ -81,7 +81,7 @@ async fn pump(mut reader: Reader, partition: u32, to: mpsc::Sender<Item>) {
     loop {
         let fetched = reader.next().await;
         for range in reader.take_lost() {
-            eprintln!("partition {partition}: records {} to {} (exclusive) are lost for good", range.from, range.to);
+            eprintln!("partition {partition}: records {} to {} (exclusive) are permanently lost", range.from, range.to);
         }
         let Some(fetched) = fetched else { break };
         let failed = fetched.as_ref().is_err_and(|error| !error.retryable());

@@ -29,8 +29,8 @@ pub async fn wait(admin: &Admin, name: &str, first: Drained, output: &Output) ->
         }
         if now.remaining == now.stuck && moved_at.elapsed() >= PATIENCE {
             bail!(
-                "{name} is still needed: stopping it would leave {} segments without an ack quorum of copies, and no other \
-                 bookie can take one; start another bookie, then drain again",
+                "{name} is still needed: stopping it would leave {} segments with fewer replicas than the ack \
+                 quorum, and no other bookie can take one; start another bookie, then drain again",
                 now.stuck
             );
         }
@@ -56,10 +56,7 @@ fn tell(name: &str, first: &Drained, now: &Drained, elapsed: Duration, output: &
     }
     eprintln!("{name}: safe to stop");
     if now.thin > 0 {
-        eprintln!(
-            "{} segments then have fewer copies than their topics want: there is no other bookie for them",
-            now.thin
-        );
+        eprintln!("{} segments will be under-replicated: there is no other bookie for them", now.thin);
     }
 }
 

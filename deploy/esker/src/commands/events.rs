@@ -9,7 +9,7 @@ use crate::args::Connect;
 
 pub async fn run(connect: &Connect, json: bool) -> Result<()> {
     let admin = connect::connect(connect).await?.admin();
-    let events = top::of_newer(list(&admin).await, "tells no events")?;
+    let events = top::of_newer(list(&admin).await, "does not report events")?;
     match json {
         true => events.iter().rev().for_each(|event| println!("{}", json!(event))),
         false => print!("{}", lines(&events)),

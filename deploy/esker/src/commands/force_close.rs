@@ -14,11 +14,11 @@ pub async fn run(partition: &str, yes: bool, connect: &Connect, output: &Output)
     let admin = connect::connect(connect).await?.admin();
     let plan = admin.plan_force_close(&topic, index).await?;
     if plan.open_from.is_none() && plan.closed.is_empty() {
-        bail!("nothing to give up: bookies that live have every record of {topic}/{index}");
+        bail!("nothing to declare lost: live bookies have every record of {topic}/{index}");
     }
     if plan.open_from.is_some() && plan.open_missing.is_empty() && plan.closed.is_empty() {
         // Also without a silent member a recovery may stand still: where disks lost what they had.
-        eprintln!("All members of the open segment live. If one of them was started a moment ago, wait for it.");
+        eprintln!("All bookies of the open segment are running. If one has just started, wait for it.");
     }
     explain(&topic, index, &plan);
     if !yes {
@@ -35,7 +35,7 @@ pub async fn run(partition: &str, yes: bool, connect: &Connect, output: &Output)
         );
     } else {
         eprintln!(
-            "{topic}/{index} goes on at offset {}; what was in [{}, {}) and could not be read is lost",
+            "{topic}/{index} continues at offset {}; unreadable records in [{}, {}) are lost",
             closed.lost_to, closed.lost_from, closed.lost_to
         );
     }
@@ -43,7 +43,7 @@ pub async fn run(partition: &str, yes: bool, connect: &Connect, output: &Output)
 }
 
 fn explain(topic: &str, index: u32, plan: &ForceClosePlan) {
-    eprintln!("{topic}/{index} loses for good:");
+    eprintln!("{topic}/{index} will permanently lose:");
     for lost in &plan.closed {
         eprintln!("  offsets {} to {}, which only {} had", lost.from, lost.to - 1, lost.bookies.join(", "));
     }
@@ -54,19 +54,22 @@ fn explain(topic: &str, index: u32, plan: &ForceClosePlan) {
         };
         eprintln!("  of the newest records, from offset {from} on, those that no other bookie can read, {had}");
     }
-    eprintln!("A bookie that can still be started saves them: then start it, and nothing is lost.");
+    eprintln!("If one of these bookies can still be started, start it instead: then nothing is lost.");
 }
 
 /// Twice, and the second time in words that nobody types by habit.
 fn agree(partition: &str) -> Result<()> {
     if !std::io::stdin().is_terminal() {
-        bail!("not a terminal, so nobody can be asked: add --yes if those records may go");
+        bail!(
+            "cannot ask for confirmation, because stdin is not a terminal: add --yes to declare these records \
+             lost"
+        );
     }
-    if !matches!(ask("Are those bookies gone for good? [y/N] ")?.as_str(), "y" | "Y" | "yes") {
-        bail!("nothing was given up");
+    if !matches!(ask("Are those bookies permanently lost? [y/N] ")?.as_str(), "y" | "Y" | "yes") {
+        bail!("nothing was declared lost");
     }
     if ask(&format!("To lose these records type {partition}: "))? != partition {
-        bail!("nothing was given up");
+        bail!("nothing was declared lost");
     }
     Ok(())
 }

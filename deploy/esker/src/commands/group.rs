@@ -38,7 +38,7 @@ pub async fn run(command: Group) -> Result<()> {
             let admin = connect::connect(&connect).await?.admin();
             let ResetPlan { moves, gone, .. } = admin.plan_offset_reset(&group, to, &topics).await?;
             for (topic, partition) in gone {
-                eprintln!("{topic}/{partition} is no more: left out");
+                eprintln!("skipped {topic}/{partition}, which no longer exists");
             }
             if let Start::Offset(offset) = to {
                 for m in moves.iter().filter(|m| m.to != offset) {

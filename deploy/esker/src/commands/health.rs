@@ -19,7 +19,7 @@ pub async fn run(http: String, ready: bool) -> Result<()> {
     match head.split(' ').nth(1) {
         Some("200") => println!("{said}"),
         Some("503") => bail!("not ready: {said}"),
-        _ => bail!("what answers at {http} is no node of Esker: --http takes the node's `node.http`"),
+        _ => bail!("the server at {http} is not an Esker node: --http takes the node's `node.http`"),
     }
     Ok(())
 }

@@ -52,9 +52,10 @@ pub async fn bookie(command: BookieAdmin) -> Result<()> {
         }
         BookieAdmin::Replace { name, force, connect } => {
             let replaced = connect::connect(&connect).await?.admin().replace_bookie(&name, force).await;
-            top::of_newer(replaced, "can't give up a disk (bookie.new-instance = true does, at the bookie)")?;
+            top::of_newer(replaced, "cannot replace a disk (set bookie.new-instance = true on the bookie instead)")?;
             eprintln!(
-                "the disk of {name} is given up: start it with an empty one, and it gets its copies from the others"
+                "the disk of {name} is declared lost: start the bookie with an empty disk, and its segments are \
+                 re-replicated"
             );
         }
         BookieAdmin::ForceClose { partition, yes, connect, output } => {
@@ -131,7 +132,7 @@ pub async fn gateway(command: GatewayAdmin) -> Result<()> {
             let drained = connect::connect(&connect).await?.admin().drain_gateway(&name, undo).await?;
             match undo {
                 true => eprintln!("{name} takes partitions again"),
-                false => eprintln!("{name} gives its partitions away; {} are still there", drained.remaining),
+                false => eprintln!("{name} is draining; it still leads {} partitions", drained.remaining),
             }
         }
     }

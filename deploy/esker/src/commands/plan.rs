@@ -12,7 +12,7 @@ pub async fn run(to: &Connect, as_json: bool) -> Result<()> {
     let plan = match connect::connect(to).await?.admin().plan().await {
         Ok(plan) => plan,
         Err(error) if error.code() == Some(ErrorCode::UnknownOpcode) => {
-            bail!("the gateway is of an older version, which knows no plan: upgrade it")
+            bail!("the gateway runs an older version, which does not report a plan: upgrade it")
         }
         Err(error) => return Err(error.into()),
     };

@@ -42,15 +42,15 @@ pub async fn cluster(command: Cluster) -> Result<()> {
                 (None, Ok(AdminReply::Born(born))) => {
                     ClusterId::from_slice(&born.cluster).context("the node answered no cluster id")?
                 }
-                (None, Ok(_)) => bail!("the node answered something else than was asked"),
+                (None, Ok(_)) => bail!("unexpected response from the node"),
                 (None, Err(error)) => return Err(error),
             };
             if output.json {
                 println!("{}", json!({ "cluster_id": id.to_string() }));
             } else if known.is_some() {
-                eprintln!("cluster {id} is there already");
+                eprintln!("cluster {id} already exists");
             } else {
-                eprintln!("cluster {id} is born with {} voters", voters.len());
+                eprintln!("bootstrapped cluster {id} with {} voters", voters.len());
             }
         }
         Cluster::Status { connect, output } => status(&connect, output.json).await?,
@@ -165,7 +165,7 @@ pub async fn ask(network: &Network, servers: &[String], ask: AdminAsk, patient: 
 /// A node that is there and does not want us will not want us later.
 async fn turned_away(network: &Network, server: &Address) -> Result<()> {
     let hint = match network.config().tls {
-        Some(_) => "use certificates of the cluster's own authority",
+        Some(_) => "use certificates from the cluster's CA",
         None => {
             "if the node has certificates, run this where `esker tls init` was run, or pass --tls-ca, --tls-cert and --tls-key"
         }

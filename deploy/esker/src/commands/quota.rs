@@ -16,7 +16,8 @@ pub async fn run(command: Quotas) -> Result<()> {
             let quota = QuotaInfo { user, client, address, tenant, rates };
             if whom(&quota).is_empty() {
                 bail!(
-                    "say whose quota it is: --for-user, --for-client, --for-address or --for-tenant; an empty name means all others"
+                    "specify --for-user, --for-client, --for-address or --for-tenant; an empty name sets the \
+                     default"
                 );
             }
             connect::connect(&connect).await?.admin().alter_quota(quota.clone()).await?;

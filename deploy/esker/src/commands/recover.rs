@@ -134,9 +134,8 @@ async fn claim(store: &Store, cluster: ClusterId, incarnation: u8) -> Result<u8>
 fn seen<T>(read: Result<T, esker_cache::Error>) -> Result<T> {
     read.map_err(|error| match error.kind.is_loss() {
         true => error.into(),
-        false => anyhow!(error).context(
-            "nothing is recovered, because the bucket does not show all that may be in it: mend this and run it again",
-        ),
+        false => anyhow!(error)
+            .context("nothing was restored, because some objects in the bucket are inaccessible: fix this and retry"),
     })
 }
 
@@ -144,9 +143,8 @@ fn seen<T>(read: Result<T, esker_cache::Error>) -> Result<T> {
 fn consent(args: &Recover, base: &Base, lives_without_backup: &[u8]) -> Result<()> {
     if let (Some(life), None, None) = (lives_without_backup.last(), &args.backup, &args.from_point.point) {
         bail!(
-            "life {life} of this cluster left objects, and no copy of its metadata that can be read: its records come \
-             back as far as they are in objects, what it did to topics and settings does not; if that will do, name the \
-             copy to begin with: --backup {}",
+            "incarnation {life} of this cluster left objects but no readable metadata backup: its records in the \
+             bucket can be restored, but not its changes to topics and configs; to accept that, pass --backup {}",
             base.backup
         );
     }
@@ -164,7 +162,7 @@ fn consent(args: &Recover, base: &Base, lives_without_backup: &[u8]) -> Result<(
 
 fn above(incarnation: u8) -> Result<u8> {
     if incarnation == INCARNATION_MAX {
-        bail!("this bucket was recovered {INCARNATION_MAX} times: no number is left for one more life");
+        bail!("this bucket was restored {INCARNATION_MAX} times: no incarnation number is left");
     }
     Ok(incarnation + 1)
 }
@@ -230,19 +228,21 @@ fn print(plan: &Plan, json: bool) -> Result<()> {
     table::print(&["PARTITION", "IN BUCKET", "KNOWN AND NOT THERE", "UNKNOWN FROM", "GOES ON AT"], &rows);
     for (id, objects) in &plan.strange {
         println!(
-            "partition {id}: {objects} objects of a topic that was made after the backup; they stay in the bucket"
+            "partition {id}: {objects} objects of a topic that was created after the backup; they stay in the \
+             bucket"
         );
     }
     for Outcome { topic, index, report, .. } in &plan.partitions {
         if let Some(LostRange { from, to }) = report.retired {
             println!(
-                "{}/{index}: {from}..{to} were there when the backup was taken, and are gone: taken for retention",
+                "{}/{index}: {from}..{to} existed at the time of the backup and are gone, presumably deleted by \
+                 retention",
                 topic.name
             );
         }
     }
     for life in &plan.lives_without_backup {
-        println!("life {life} left objects and no backup: what it did to topics and settings does not come back");
+        println!("incarnation {life} left objects but no backup: its changes to topics and configs are not restored");
     }
     plan.notes.iter().for_each(|note| println!("note: {note}"));
     if !plan.bookies.is_empty() {
@@ -254,7 +254,7 @@ fn print(plan: &Plan, json: bool) -> Result<()> {
 
 /// `W/A`: copies, and how many must be on disk before the ack.
 pub fn quorum_of_topics(text: &str) -> Result<Quorum> {
-    let wrong = || anyhow!("{text}: write copies and acks, for example 3/2 or 1/1");
+    let wrong = || anyhow!("{text}: expected WRITE/ACK quorums, for example 3/2 or 1/1");
     let (write, ack) = text.split_once('/').ok_or_else(wrong)?;
     let quorum = Quorum { write: write.parse().map_err(|_| wrong())?, ack: ack.parse().map_err(|_| wrong())? };
     if quorum.is_valid() { Ok(quorum) } else { Err(wrong()) }

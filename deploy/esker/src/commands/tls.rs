@@ -15,7 +15,7 @@ pub fn run(command: Tls) -> Result<()> {
     match command {
         Tls::Init { dir, cluster } => {
             let authority = Authority::create(&dir, &cluster)?;
-            eprintln!("made {}; clients trust it with --ca", authority.certificate_path().display());
+            eprintln!("created {}; clients trust it with --ca", authority.certificate_path().display());
         }
         Tls::Issue { dir, role, name, hosts, into } => {
             let issued = Authority::open(&dir)?.issue(&role, &name, &hosts, into.as_deref().unwrap_or(&dir))?;
@@ -34,7 +34,7 @@ pub fn admin_is_there(folder: &Path) -> bool {
 pub fn admin(folder: &Path) -> Result<TlsPaths> {
     if !admin_key(folder).is_file() {
         let issued = Authority::open(folder)?.issue("admin", ADMIN, &["localhost".to_owned()], folder)?;
-        eprintln!("wrote {} for you", issued.certificate.display());
+        eprintln!("wrote the admin certificate {}", issued.certificate.display());
     }
     let certificate = folder.join(format!("{ADMIN}.pem"));
     Ok(TlsPaths { ca: folder.join("ca.pem"), cert: certificate, key: admin_key(folder) })

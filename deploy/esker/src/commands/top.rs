@@ -25,7 +25,7 @@ pub async fn run(args: Top) -> Result<()> {
     let most = args.rows.unwrap_or(if args.once || args.output.json { 0 } else { ROWS });
     let mut silent = Vec::new();
     loop {
-        let mut usage = of_newer(admin.usage(by, args.internal).await, "does not tell who makes the traffic")?;
+        let mut usage = of_newer(admin.usage(by, args.internal).await, "does not report traffic")?;
         sort(&mut usage.rows);
         if usage.silent != silent {
             usage.silent.iter().for_each(|name| eprintln!("{}", missing(name)));
@@ -55,7 +55,7 @@ fn write(shown: &str) -> Result<bool> {
 /// The answer to a call that not all versions know. `lacks`: what is said of one that does not.
 pub fn of_newer<T>(answer: Result<T, Error>, lacks: &str) -> Result<T> {
     match answer {
-        Err(error) if is_older(&error) => bail!("the gateway is of an older version, which {lacks}: upgrade it"),
+        Err(error) if is_older(&error) => bail!("the gateway runs an older version, which {lacks}: upgrade it"),
         told => Ok(told?),
     }
 }
@@ -65,7 +65,7 @@ pub fn is_older(error: &Error) -> bool {
 }
 
 pub fn missing(gateway: &str) -> String {
-    format!("{gateway} does not answer, or is of an older version: what passes through it is missing here")
+    format!("{gateway} does not respond, or runs an older version: its traffic is missing here")
 }
 
 /// The busiest first.

@@ -87,7 +87,7 @@ fn known(usage: Result<Usage, Error>) -> BTreeMap<String, UsageRow> {
         }
         Err(error) if top::is_older(&error) => BTreeMap::new(),
         Err(error) => {
-            eprintln!("what passes and what is stored is not known: {error}");
+            eprintln!("throughput and sizes are unavailable: {error}");
             BTreeMap::new()
         }
     }

@@ -58,7 +58,7 @@ pub async fn run(command: User) -> Result<()> {
         }
         User::Delete { name, connect } => {
             connect::connect(&connect).await?.admin().delete_user(&name).await?;
-            eprintln!("user {name} is deleted; rules that name it stay: esker acl list --principal User:{name}");
+            eprintln!("user {name} is deleted; its ACLs remain: esker acl list --principal User:{name}");
         }
     }
     Ok(())

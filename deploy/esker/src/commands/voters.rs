@@ -26,7 +26,7 @@ pub async fn run(command: MetadataAdmin) -> Result<()> {
         MetadataAdmin::Remove { name, reach } => {
             let direct = members(&reach.quorum, AdminAsk::Remove(RemoveMember { member: name.clone() }));
             either(&reach, None, async |admin| admin.remove_voter(&name).await, direct).await?;
-            eprintln!("{name} is no member of the metadata quorum any more; stop its process");
+            eprintln!("removed {name} from the metadata quorum; stop its process");
         }
         MetadataAdmin::List { reach, output } => {
             let direct = members(&reach.quorum, AdminAsk::Members(ListMembers {}));
@@ -79,7 +79,7 @@ async fn either<T>(
 async fn members(quorum: &Quorum, ask: AdminAsk) -> Result<ListedVoters> {
     match quorum::asked(quorum, &quorum.metadata, ask, false).await? {
         AdminReply::Members(told) => Ok(ListedVoters { members: told.members }),
-        _ => bail!("the node answered something else than was asked"),
+        _ => bail!("unexpected response from the node"),
     }
 }
 

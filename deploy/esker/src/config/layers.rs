@@ -74,7 +74,7 @@ fn key_of(complaint: &str) -> String {
 fn idle(table: &Table, idle: &[Idle], place: impl Fn(&str) -> String) -> Option<String> {
     let set = idle.iter().filter(|(key, _)| value_at(table, key).is_some());
     let told: Vec<String> = set.map(|(key, why)| format!("`{key}` ({}; {why})", place(key))).collect();
-    (!told.is_empty()).then(|| format!("these keys do nothing here: {}", told.join(", ")))
+    (!told.is_empty()).then(|| format!("these keys have no effect here: {}", told.join(", ")))
 }
 
 pub(super) fn value_at<'a>(table: &'a Table, path: &str) -> Option<&'a Value> {
@@ -215,7 +215,7 @@ mod tests {
         let table: Table = "[gateway]\nsession-ttl = \"9s\"\n[gateway.quic]\nlisten = \"x\"".parse().expect("TOML");
         let keys = [("gateway.session-ttl", "a counts"), ("gateway.quic.listen", "b counts"), ("node.x", "c counts")];
         let warning =
-            "these keys do nothing here: `gateway.session-ttl` (f; a counts), `gateway.quic.listen` (f; b counts)";
+            "these keys have no effect here: `gateway.session-ttl` (f; a counts), `gateway.quic.listen` (f; b counts)";
         assert_eq!(idle(&table, &keys, |_| "f".to_owned()).as_deref(), Some(warning));
         assert_eq!(idle(&table, &keys[2..], |_| "f".to_owned()), None);
     }

@@ -11,7 +11,7 @@ use crate::http::Door;
 /// Whoever started the process may want to know, as systemd does for units of type `notify`.
 fn tell_service(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
-        tracing::warn!(%error, "the service manager could not be told");
+        tracing::warn!(%error, "cannot notify the service manager");
     }
 }
 

@@ -67,7 +67,7 @@ pub async fn standalone(args: Standalone) -> Result<()> {
     if door.address().ip().is_loopback() {
         let ca = args.data.join(AUTHORITY);
         door.show(console::of_gateway(&[], &roles.gateway, Trust::CaFile(ca), true, public_url)?);
-        eprintln!("to see what is in it, open http://{} in a browser", door.address());
+        eprintln!("console: open http://{} in a browser", door.address());
     }
     eprintln!("data and certificates are in {}; stop with Ctrl-C", args.data.display());
     roles.run(&door).await
@@ -80,7 +80,7 @@ pub fn lock(data: &Path) -> Result<File> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
-            bail!("{} is in use by another process; choose another folder with --data", data.display())
+            bail!("{} is in use by another process; choose another directory with --data", data.display())
         }
         Err(TryLockError::Error(error)) => Err(error).with_context(|| format!("can't lock {}", path.display())),
     }

@@ -193,7 +193,7 @@ impl Drop for Node {
 async fn topics_take_a_replication_factor_and_groups_can_be_deleted() {
     let broker = Standalone::start(&[]).await;
     let fails = |args: &[&str], words: &[&str]| crate::support::refused(broker.run(args), 1, words);
-    fails(&["topic", "create", "orders", "--replication-factor", "3"], &["3 copies"]);
+    fails(&["topic", "create", "orders", "--replication-factor", "3"], &["replication factor 3 exceeds"]);
     fails(
         &["topic", "create", "orders", "--replication-factor", "1", "--config", "esker.write.quorum=1"],
         &["not both"],

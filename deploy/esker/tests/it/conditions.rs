@@ -133,9 +133,9 @@ async fn without_gateways_metadata_is_asked_and_without_both_it_says_so() {
     let output = world.esker(&args);
     let told = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(told.contains("no-owner") && told.contains("no gateway answers"), "{told}");
-    refused(output, 1, &["a person is needed"]);
+    refused(output, 1, &["operator action"]);
     world.cluster.stop("metadata-1").await.expect("stops");
-    refused(world.esker(&args), 1, &["nobody answers", &metadata, "--server"]);
+    refused(world.esker(&args), 1, &["no node responds", &metadata, "--server"]);
 }
 
 /// Whoever asks whether the process lives must not end it while it waits, or while it stops.

@@ -121,7 +121,7 @@ fn keys_without_effect_are_accepted_and_told_at_once() {
     for command in ["check", "show"] {
         let said = config(&[command, &file.to_string_lossy()]);
         let (shown, said) = (String::from_utf8_lossy(&said.stdout), String::from_utf8_lossy(&said.stderr).into_owned());
-        let warnings: Vec<&str> = said.lines().filter(|line| line.contains("do nothing here")).collect();
+        let warnings: Vec<&str> = said.lines().filter(|line| line.contains("have no effect here")).collect();
         let [warning] = warnings[..] else { panic!("one warning: {said}") };
         for part in ["`gateway.session-ttl`", "line 2", "`gateway.objects.cache.tail.read-ahead`", "line 4"] {
             assert!(warning.contains(part), "{part}: {warning}");

@@ -107,7 +107,7 @@ async fn a_half_dead_cluster_still_tells_what_it_can() {
     }
     block_in_place(|| {
         let (told, files) = bundle(ask(&world), &file);
-        for part in ["what gateways tell: ", "nodes/gateway/gateway-1: "] {
+        for part in ["data from gateways: ", "nodes/gateway/gateway-1: "] {
             assert!(missing(&told).iter().any(|line| line.starts_with(part)), "{part}: {told}");
         }
         assert!(files["topics.jsonl"].contains("\"retention.ms\":\"77777777\""), "{}", files["topics.jsonl"]);

@@ -94,7 +94,7 @@ async fn a_partition_whose_copies_are_all_gone_serves_again() {
     let offset = world.json(&[&all[..], &["--skip-lost", "--format", "json"]].concat())[0]["offset"].as_i64();
     assert_eq!(offset, Some(jump), "no offset is given out twice");
     let again = world.esker(&["bookie", "force-close", "t/0", "--yes"]);
-    assert!(String::from_utf8_lossy(&again.stderr).contains("nothing to give up"));
+    assert!(String::from_utf8_lossy(&again.stderr).contains("nothing to declare lost"));
     world.cluster.stop_all().await.expect("stops by itself");
 }
 

@@ -297,7 +297,7 @@ async fn a_recovery_takes_its_place_before_it_looks() {
     let args = ["--from", &url, "--data", &data, "--give-up-bookies"];
     // What the store refuses to show is not given up.
     stub.fail(Rule::new("GET", "p/metadata/", usize::MAX, Fault::Status(400, "KMS.DisabledException")));
-    refused_last(&run(&args), "nothing is recovered");
+    refused_last(&run(&args), "nothing was restored");
     refused_last(&run(&args), "400 KMS.DisabledException");
     stub.heal();
     // Somebody has the folder: no claim is made, and what is there is left alone.

@@ -180,7 +180,7 @@ async fn passwords_are_kept_nowhere() {
     broker.ok(&["topic", "list"]);
     let alone = broker.folder.path().join("ca.pem");
     std::fs::copy(broker.ca(), &alone).expect("copied");
-    refused(client(&broker.quic, &alone, &["topic", "list"]).output().expect("starts"), 1, &["login"]);
+    refused(client(&broker.quic, &alone, &["topic", "list"]).output().expect("starts"), 1, &["authentication"]);
     // By now a copy of the metadata is in the bucket.
     while !has_files(&broker.data().join("objects"), "objects/metadata/") {
         std::thread::yield_now();

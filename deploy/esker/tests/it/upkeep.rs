@@ -33,7 +33,7 @@ async fn a_lost_disk_is_replaced_once_and_gets_its_copies() {
             && world.json_lines(&["cluster", "status", "--json"])[0]["degraded_segments"] == 0
     };
     block_in_place(|| until("the segment is closed, with all copies", || is_whole(&world)));
-    refused(world.esker(&["bookie", "replace", "bookie-2", "--force"]), 1, &["lives"]);
+    refused(world.esker(&["bookie", "replace", "bookie-2", "--force"]), 1, &["while it is running"]);
     refused(world.esker(&["bookie", "replace", "bookie-9"]), 1, &["no bookie"]);
 
     world.until_told("Metadata node metadata-1 leads");
@@ -127,7 +127,7 @@ async fn a_cluster_goes_by_its_name_whatever_variables_say() {
     text(esker(&["metadata", "list"]));
     refused(esker(&["metadata", "list", "--metadata", "no address"]), 1, &["no address"]);
 
-    refused(esker(&["topic", "list", "--cluster", "../prod"]), 1, &["can't name a cluster"]);
+    refused(esker(&["topic", "list", "--cluster", "../prod"]), 1, &["invalid profile name"]);
     std::fs::write(home.path().join("esker/clusters/prod.toml"), "servr = []").expect("written");
     refused(esker(&["topic", "list", "--cluster", "prod"]), 1, &["prod.toml", "servr"]);
     text(esker(&["profile", "remove", "prod"]));

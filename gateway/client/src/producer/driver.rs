@@ -97,7 +97,7 @@ impl Driver {
         let anything_left = !self.window.is_empty() || self.accumulator.oldest().is_some();
         if !self.follow_transaction() && anything_left {
             // A batch that failed takes all of its transaction along.
-            self.lose_link("the transaction is taken back");
+            self.lose_link("the transaction is aborted");
             let reason = "its transaction is taken back".to_owned();
             self.fail_everything(&SendError::EarlierFailed { reason, may_be_stored: false }).await;
             return Some(Wake::Look);
@@ -232,7 +232,7 @@ impl Driver {
         let (topic, partition) = (self.partition.topic.clone(), self.partition.partition);
         let cluster = &self.shared.client.cluster;
         let Some(owner) = cluster.owner(&topic, partition).await? else {
-            return Err(Error::Unreachable(format!("nobody owns {topic}/{partition} at the moment")));
+            return Err(Error::Unreachable(format!("{topic}/{partition} currently has no leader")));
         };
         let silent = |why: &str| Err(Error::Unreachable(format!("{}: {why}", owner.addresses[0])));
         let opened = tokio::select! {

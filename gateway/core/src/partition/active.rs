@@ -123,7 +123,7 @@ impl<R: Rules> Active<R> {
             }
             Event::DeleteRecords { ticket, before } => self.delete_records(common, ticket, before),
             Event::ForceClose { .. } => {
-                common.turn_away(event, ErrorCode::Precondition, "is written and read: there is nothing to give up");
+                common.turn_away(event, ErrorCode::Precondition, "is available: there is nothing to declare lost");
             }
             Event::Retention { wall } => self.retain(now, common, wall),
             Event::Drain => self.leaving.start_draining(),

@@ -292,7 +292,8 @@ pub enum Alarm {
     #[error("segment {segment}: entry {entry} on {instance} has other bytes than ours; the partition is stopped")]
     Conflict { segment: SegmentId, entry: EntryId, instance: InstanceId },
     #[error(
-        "segment {segment}: recovery still waits for members ({answered} of {needed} answered); bring them back, or give up what they alone have with `esker bookie force-close`"
+        "segment {segment}: recovery still waits for members ({answered} of {needed} answered); restart them, or \
+         declare their records lost with `esker bookie force-close`"
     )]
     NoCoverage { segment: SegmentId, answered: usize, needed: usize },
     #[error(

@@ -129,7 +129,7 @@ pub async fn take_over(gateway: &Gateway, partition: PartitionId, coordinator: &
             match read(&bucket.store, &name).await {
                 Ok(offsets) => {
                     copied = offsets;
-                    tracing::info!(%partition, %name, groups = copied.len(), "consumer groups go on from a copy of their offsets");
+                    tracing::info!(%partition, %name, groups = copied.len(), "restored committed offsets from their backup");
                     break;
                 }
                 // An older one is better than none.

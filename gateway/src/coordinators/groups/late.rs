@@ -28,7 +28,7 @@ pub fn late(lags: &BTreeMap<(String, String), Lag>, limits: &BTreeMap<String, In
     let found = worst.take(TOLD_MAX).map(|(Reverse(behind), group, topic, limit)| {
         // Clients choose it, and it goes to terminals and logs.
         let group = group[..group.floor_char_boundary(NAME_MAX)].escape_debug().to_string();
-        let what = format!("{group} is {} behind in {topic}, and may be {}", Spoken(behind), Spoken(limit));
+        let what = format!("{group} is {} behind in {topic}; its limit is {}", Spoken(behind), Spoken(limit));
         Finding::new(Code::GroupLate, group, what)
     });
     found.collect()
@@ -51,7 +51,7 @@ mod tests {
         let told: Vec<String> = late(&lags, &limits.into()).into_iter().map(|finding| finding.what).collect();
         assert_eq!(
             told,
-            ["x\\n is 15 min behind in a, and may be 10 min", "billing is 90 s behind in b, and may be 60 s"]
+            ["x\\n is 15 min behind in a; its limit is 10 min", "billing is 90 s behind in b; its limit is 60 s"]
         );
     }
 }

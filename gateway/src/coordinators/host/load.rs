@@ -49,7 +49,7 @@ pub async fn load<G: Guest>(
                 }
             }
             Chunk::Lost { from, to } => {
-                tracing::warn!(partition = %handle.id, from, to, "records of {} are lost for good", G::WHAT);
+                tracing::warn!(partition = %handle.id, from, to, "records of {} are permanently lost", G::WHAT);
                 machine.on_loss();
                 offset = to;
             }

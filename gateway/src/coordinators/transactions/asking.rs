@@ -69,8 +69,9 @@ impl Transactions {
             Question::End(end) => Some(end.partition),
             Question::Enrol(enrol) => TOPIC.partition_of(gateway, &enrol.id),
         };
-        let partition = partition
-            .ok_or_else(|| ErrorInfo::new(ErrorCode::InvalidProducerMapping, "nobody uses transactions here"))?;
+        let partition = partition.ok_or_else(|| {
+            ErrorInfo::new(ErrorCode::InvalidProducerMapping, "the transaction topic does not exist yet")
+        })?;
         if gateway.cluster.is_ours(partition) {
             return self.answer(question.clone()).await;
         }

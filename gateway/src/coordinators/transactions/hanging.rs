@@ -35,7 +35,7 @@ pub async fn run(transactions: &Transactions) {
                 && let Err(error) = transactions.take_back(handle.id, identity).await
             {
                 let (partition, reason) = (handle.id.0, error.message);
-                tracing::warn!(partition, offset, reason, "a transaction that hangs can't be taken back yet");
+                tracing::warn!(partition, offset, reason, "cannot abort a hanging transaction yet");
             }
         }
         still = seen;
@@ -63,7 +63,7 @@ impl Transactions {
         tracing::warn!(
             partition = partition.0,
             producer = producer.0,
-            "no coordinator knows of a transaction: it is taken back"
+            "aborting a hanging transaction that no coordinator knows"
         );
         // Whatever its number is, it is the last one of this epoch.
         let (next_epoch, number) = (epoch.saturating_add(1), i32::MAX);

@@ -94,7 +94,7 @@ pub async fn reassign(session: &Session, request: reassign_api::Request) -> reas
             let (error_code, error_message) = match tokio::time::timeout_at(until, moving).await {
                 Ok(Ok(())) => (code::NONE, None),
                 Ok(Err((error_code, error))) => (error_code, message(&error)),
-                Err(_) => (code::REQUEST_TIMED_OUT, Some("the move may go on by itself".to_owned())),
+                Err(_) => (code::REQUEST_TIMED_OUT, Some("the move may still complete".to_owned())),
             };
             let partition_index = asked.partition_index;
             partitions.push(reassign_api::Partition { partition_index, error_code, error_message });

@@ -105,7 +105,7 @@ enum Fault {
     Header(#[from] DecodeError),
     #[error("{api} with partitions that would take {bytes} bytes while it is answered, {} are the most", SPREAD_MAX)]
     Spread { api: &'static str, bytes: usize },
-    #[error("its login is over, and it did not log in again")]
+    #[error("its session expired without reauthentication")]
     LoginOver,
     #[error("api key {} version {} is not served", .0.api_key, .0.version)]
     NotServed(RequestHeader),
@@ -148,7 +148,7 @@ pub async fn serve<R, W>(
     tokio::select! {
         () = answer_requests(&session, inbox, write) => {}
         () = reading => {}
-        () = door.gateway.security.logged_out(&session.principal) => tracing::debug!(%from, "a user's login has ended"),
+        () = door.gateway.security.logged_out(&session.principal) => tracing::debug!(%from, "a user's session was ended"),
     }
 }
 

@@ -15,7 +15,7 @@ const READ_CHUNK: usize = 16 << 10;
 /// Why no further request comes.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
-    #[error("the client announced a request of {says} bytes, {max} are the most (kafka.request-bytes-max)")]
+    #[error("the client announced a request of {says} bytes; the limit is {max} (kafka.request-bytes-max)")]
     Length { says: i32, max: usize },
     #[error("the connection ended inside a request")]
     Truncated,

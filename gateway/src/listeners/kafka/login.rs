@@ -62,11 +62,11 @@ where
         }
         Ok(Ok(None)) => None,
         Ok(Err(error)) => {
-            tracing::debug!(%from, %error, "a Kafka client did not log in");
+            tracing::debug!(%from, %error, "a Kafka client did not authenticate");
             None
         }
         Err(_) => {
-            tracing::debug!(%from, "a Kafka client took too long to log in");
+            tracing::debug!(%from, "a Kafka client took too long to authenticate");
             None
         }
     }
@@ -237,7 +237,7 @@ pub async fn again(session: &Session, request: &Request) -> Option<Response> {
                 Some(exchange) => authenticate_again(session, exchange, &request.auth_bytes).await,
                 None => sasl_authenticate::Response {
                     error_code: code::ILLEGAL_SASL_STATE,
-                    error_message: Some("no login is expected here".to_owned()),
+                    error_message: Some("unexpected SaslAuthenticate: no handshake is in progress".to_owned()),
                     ..Default::default()
                 },
             }))

@@ -220,7 +220,7 @@ async fn settle(
     let outcome: Outcome = match tokio::time::timeout_at(until, submitted.outcome).await {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(_)) => {
-            let message = "the partition was moved while the batch was under way".to_owned();
+            let message = "the partition moved while the batch was in flight".to_owned();
             return refused(session, index, code::NOT_LEADER_OR_FOLLOWER, message, Some(handle.id));
         }
         Err(_) => {

@@ -104,7 +104,9 @@ pub async fn delete(session: &Session, request: delete_acls::Request) -> delete_
     let filters = request.filters.into_iter().map(|f| {
         let what = (f.resource_type_filter, f.resource_name_filter, f.pattern_type_filter);
         let filter = filter(what, (f.principal_filter, f.host_filter, f.operation, f.permission_type))?;
-        filter.ok_or_else(|| ErrorInfo::new(ErrorCode::InvalidRequest, "there are no rules of this kind"))
+        filter.ok_or_else(|| {
+            ErrorInfo::new(ErrorCode::InvalidRequest, "invalid ACL filter: unsupported type or operation")
+        })
     });
     let replies = acls::delete(session.caller(), filters.collect()).await;
     let filter_results = replies.into_iter().map(|reply| match reply {

@@ -141,7 +141,7 @@ async fn serve(door: &Door, connection: &quinn::Connection, lane: Lane) {
     let stranger = gateway.security.strangers.enter(connection.remote_address().ip());
     let welcomed = tokio::select! {
         welcomed = welcome(door, connection, lane) => welcomed,
-        () = stranger.displaced() => Err((ErrorCode::Overloaded, "too many others wait for their login too".to_owned())),
+        () = stranger.displaced() => Err((ErrorCode::Overloaded, "too many connections are waiting to authenticate".to_owned())),
     };
     drop(stranger);
     let Welcomed { client, mut until, control: _control } = match welcomed {
@@ -164,11 +164,11 @@ async fn serve(door: &Door, connection: &quinn::Connection, lane: Lane) {
             accepted = connection.accept_bi() => accepted,
             Some(_) = streams.join_next(), if !streams.is_empty() => continue,
             () = &mut logged_out => {
-                close(connection, ErrorCode::NotAuthorized, "the user's login has ended");
+                close(connection, ErrorCode::NotAuthorized, "the user's session was ended");
                 return;
             }
             () = &mut expired => {
-                close(connection, ErrorCode::ShuttingDown, "the login is over: log in again");
+                close(connection, ErrorCode::ShuttingDown, "the session has expired: authenticate again");
                 return;
             }
         };

@@ -24,11 +24,11 @@ use crate::config::QuicConfig;
 /// Why the door could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum EndpointError {
-    #[error("quic.{key}: can't read {path}: {reason}; `esker tls issue --role gateway` makes certificates")]
+    #[error("quic.{key}: can't read {path}: {reason}; create a certificate with `esker tls issue --role gateway`")]
     Pem { key: &'static str, path: PathBuf, reason: String },
     #[error("quic.{0}")]
     Clients(String),
-    #[error("quic.cert and quic.key don't make a usable identity: {0}")]
+    #[error("quic.cert and quic.key are not a usable identity: {0}")]
     Tls(String),
     #[error("quic.listen: can't listen on {address}: {source}; is another process using the port?")]
     Bind { address: String, source: io::Error },

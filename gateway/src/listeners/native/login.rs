@@ -44,7 +44,7 @@ impl<'a> Login<'a> {
         };
         let request: Request = match frame.decode_control() {
             Ok(request) => request,
-            Err(error) => return refused(format!("the login does not parse: {error}")),
+            Err(error) => return refused(format!("cannot parse the authentication request: {error}")),
         };
         let mut exchange = match self.under_way.take() {
             Some(exchange) => exchange,
@@ -52,7 +52,12 @@ impl<'a> Login<'a> {
                 let known = |mechanism: &&Mechanism| mechanism.name() == request.mechanism;
                 match self.gateway.config.quic.login.iter().find(known) {
                     Some(chosen) => self.gateway.security.passwords.begin(*chosen),
-                    None => return refused(format!("no login by {:?} here", request.mechanism)),
+                    None => {
+                        return refused(format!(
+                            "SASL mechanism {:?} is not enabled on this listener",
+                            request.mechanism
+                        ));
+                    }
                 }
             }
         };
@@ -98,7 +103,7 @@ pub async fn log_in(
             let received = reader.next().await.map_err(|error| error.to_string())?;
             let frame = received.ok_or("the client left before it logged in")?.frame;
             if frame.opcode != opcode::LOGIN {
-                return Err("this gateway wants a login first".to_owned());
+                return Err("this gateway requires authentication first".to_owned());
             }
             let Answered { frame, outcome } = login.next(&frame, None).await;
             let Some(frame) = frame else { return Err(Failure::Unavailable.to_string()) };
@@ -109,5 +114,5 @@ pub async fn log_in(
             written?;
         }
     };
-    tokio::time::timeout(limit, exchange).await.map_err(|_| "no login in time".to_owned())?
+    tokio::time::timeout(limit, exchange).await.map_err(|_| "authentication timed out".to_owned())?
 }

@@ -89,7 +89,7 @@ async fn begin(client: &Client, open: &Frame) -> Result<(Reading, ReadOpened), E
     let gateway = &client.gateway;
     let invalid = |message: String| ErrorInfo::new(ErrorCode::InvalidRequest, message);
     let request: ReadOpen = open.decode_control().map_err(|e| invalid(format!("READ_OPEN does not parse: {e}")))?;
-    let start = request.start.ok_or_else(|| invalid("READ_OPEN does not say where to start".to_owned()))?;
+    let start = request.start.ok_or_else(|| invalid("READ_OPEN has no start position".to_owned()))?;
     let topic = request.partition.as_ref().map_or("", |partition| &partition.topic);
     let standing = Standing::new(&gateway.security, &client.principal, Operation::Read, topic);
     let record = gateway.cluster.resolve(request.partition.as_ref(), |_| standing.judge().is_ok()).await?;
@@ -212,8 +212,10 @@ impl Reading {
                 Ok(())
             }
             Chunk::Lost { from, to } => {
-                let message =
-                    format!("records [{from}, {to}) are lost for good; ask to skip lost ranges to read on behind them");
+                let message = format!(
+                    "records [{from}, {to}) are permanently lost; skip lost ranges (--skip-lost) to continue \
+                         after them"
+                );
                 Err(Stop::Error(ErrorInfo { from, to, ..ErrorInfo::new(ErrorCode::DataLoss, message) }))
             }
             // The news were older than the core's word: look again.

@@ -115,7 +115,9 @@ impl Everywhere {
                 None => question.answer(&self.usage),
                 Some(address) => {
                     let asked = self.pool.ask(address, Role::Gateway, Q::OPCODE, &question, PATIENCE).await;
-                    asked.inspect_err(|error| tracing::debug!(%address, %error, "a gateway tells no usage")).ok()?
+                    asked
+                        .inspect_err(|error| tracing::debug!(%address, %error, "a gateway did not report its usage"))
+                        .ok()?
                 }
             };
             next = question.behind(&told);

@@ -18,17 +18,17 @@ use super::zones::Zones;
 
 const APPENDED: Family = Family {
     name: "topic_appended_bytes",
-    help: "Bytes of record batches that were acknowledged to producers here",
+    help: "Bytes of record batches that this gateway acknowledged to producers",
     labels: ["topic", "door"],
 };
 const READ: Family = Family {
     name: "topic_read_bytes",
-    help: "Bytes of record batches that were sent to readers from here",
+    help: "Bytes of record batches that this gateway sent to consumers",
     labels: ["topic", "door"],
 };
 const FOUND: Family = Family {
     name: "topic_tier_read_bytes",
-    help: "Bytes of record batches that were sent to readers from here, by where they were found",
+    help: "Bytes of record batches that this gateway sent to consumers, by storage tier",
     labels: ["topic", "tier"],
 };
 /// Topics in one answer, some 50 bytes each.

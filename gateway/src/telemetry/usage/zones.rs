@@ -12,7 +12,7 @@ use super::series::{Family, OTHER};
 
 const SENT: Family = Family {
     name: "zone_sent_bytes",
-    help: "Bytes of record batches that were sent from here into a zone, to its bookies or to readers that name it",
+    help: "Bytes of record batches that this gateway sent to the bookies or consumers of a zone",
     labels: ["zone", "to"],
 };
 /// Clients may name any: more and longer ones are told together.

@@ -31,7 +31,7 @@ impl Copies {
             loop {
                 match oldest_needed(&bucket, &view).await {
                     Ok(newest) => self.revision.store(newest.unwrap_or(NONE), Ordering::Relaxed),
-                    Err(error) => tracing::debug!(%error, "copies of the metadata can't be listed"),
+                    Err(error) => tracing::debug!(%error, "cannot list the metadata backups"),
                 }
                 tokio::time::sleep((grace / 4).clamp(LOOK.0, LOOK.1)).await;
             }

@@ -202,7 +202,7 @@ impl Driver {
         });
         if self.evict_below.is_empty() && !evict_below.is_empty() {
             let partitions = evict_below.len();
-            tracing::info!(partitions, "bookies' disks fill up: their oldest copies of what is in the bucket go");
+            tracing::info!(partitions, "bookies' disks are filling up: evicting the oldest offloaded segments");
         }
         self.evict_below = evict_below;
         gateway.admission.throttle.set(throttle::allowed(

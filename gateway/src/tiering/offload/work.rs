@@ -128,7 +128,7 @@ impl Work {
                     true => Ok(Some(Event::VerifiedAgain { n: facts.segment.n })),
                     false => {
                         let key = place.key;
-                        tracing::error!(%key, "a committed object does not hold its segment: its copies stay on bookies");
+                        tracing::error!(%key, "a committed object does not hold its segment: keeping its replicas on bookies");
                         self.gateway.telemetry.metrics.alarms.inc();
                         Err(Failure::Other(format!("object {key} does not hold segment {}", facts.segment)))
                     }
@@ -185,7 +185,11 @@ impl Work {
                 match proposed.single() {
                     Ok(_) => Ok(None),
                     Err(reject) => {
-                        tracing::info!(command = name, reason = reject.reason, "refused: the record decides");
+                        tracing::info!(
+                            command = name,
+                            reason = reject.reason,
+                            "metadata quorum rejected an offload command; continuing from the current metadata"
+                        );
                         Ok(Some(Event::Rejected))
                     }
                 }
@@ -232,7 +236,7 @@ impl Work {
             store.put(&key, bytes.clone(), Class::Offload).await?;
             // Once bookies let go, a page is the only way to what lies below it: it is read before anything points to it.
             if store.read(&key, 0..bytes.len() as u64, Class::Offload).await? != bytes {
-                return Err(Failure::Other(format!("page {key} is not what was written; it is written anew")));
+                return Err(Failure::Other(format!("page {key} differs from what was written; rewriting it")));
             }
         }
         Ok(Event::PagesWritten(SetRoot {

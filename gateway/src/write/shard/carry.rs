@@ -167,7 +167,7 @@ impl Shard {
     fn release(&self, id: PartitionId, slot: &Slot) {
         let (Some((_, session)), Some(epoch)) = (self.session, slot.core.epoch()) else { return };
         let command = Command::Release(Release { partition: id, epoch, session });
-        tracing::warn!(partition = %id, %epoch, "giving the partition back to be assigned anew");
+        tracing::warn!(partition = %id, %epoch, "releasing the partition for reassignment");
         // If it does not go through, the core asks again; a tag of nobody's is ignored.
         self.services.proposer.submit(Proposal { partition: id, life: 0, tag: Tag::MAX, command });
     }

@@ -118,7 +118,7 @@ impl Slot {
     /// Answers all that still waits and tells every stream that the partition is not here any more.
     pub fn let_go(&mut self) {
         self.tickets
-            .close(|| refuse(ErrorCode::Moved, "the partition moved to another gateway while the batch was under way"));
+            .close(|| refuse(ErrorCode::Moved, "the partition moved to another gateway while the batch was in flight"));
         self.handle.publish(|news| {
             news.gone = true;
             news.phase = Phase::Idle;

@@ -35,7 +35,7 @@ pub enum BatchError {
     DecompressedTooLarge { compression: Compression, from: usize, max: usize },
     #[error("record {index} of the batch is malformed: {what}")]
     Record { index: u32, what: &'static str },
-    #[error("record batch has {0} bytes behind its last record")]
+    #[error("record batch has {0} bytes after its last record")]
     TrailingBytes(usize),
 }
 

@@ -97,7 +97,7 @@ impl Records {
         let value = at.bytes().ok_or_else(|| self.bad("value beyond the record"))?;
         let headers = at.headers().ok_or_else(|| self.bad("headers beyond the record"))?;
         if !at.rest.is_empty() {
-            return Err(self.bad("bytes behind its headers"));
+            return Err(self.bad("bytes after its headers"));
         }
         Ok(Record {
             offset: self.base_offset.saturating_add(offset_delta),

@@ -89,9 +89,9 @@ impl ClusterStatus {
         let silent: Vec<&str> = bookies.chain(gateways.map(|gateway| gateway.name.as_str())).collect();
         match silent.as_slice() {
             [] => None,
-            [one] => Some(format!("{one} does not answer; if that lasts, this line says what to do")),
+            [one] => Some(format!("{one} does not answer; this becomes a condition if it lasts")),
             [one, others @ ..] => {
-                Some(format!("{one} and {} more don't answer; if that lasts, this line says what to do", others.len()))
+                Some(format!("{one} and {} more don't answer; this becomes a condition if it lasts", others.len()))
             }
         }
     }

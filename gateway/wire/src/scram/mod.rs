@@ -23,7 +23,7 @@ pub enum Digest {
 
 /// The other side does not speak the protocol, or does not know the password. One text for all: it may go to the other side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the login failed: user or password is wrong")]
+#[error("authentication failed: user or password is wrong")]
 pub struct Refused;
 
 /// What a server keeps of a password.

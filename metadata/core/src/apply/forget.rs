@@ -25,7 +25,10 @@ impl Tx<'_> {
             return forgotten_before(id.0 < self.cluster().next_gateway, "gateway", id.0);
         };
         if gateway.session.is_some() {
-            return Err(Reject::precondition(format!("gateway {:?} lives: stop it first", gateway.name)));
+            return Err(Reject::precondition(format!(
+                "cannot forget gateway {:?} while it is running: stop it first",
+                gateway.name
+            )));
         }
         self.put(Change::GatewayGone(GatewayKey { id }));
         if self.state.broker(id).is_some() {
@@ -39,7 +42,11 @@ impl Tx<'_> {
             return forgotten_before(id.0 < self.cluster().next_bookie, "bookie", id.0);
         };
         if bookie.session.is_some() {
-            let reason = format!("bookie {0:?} lives: `esker bookie drain {0} --wait`, then stop it", bookie.name);
+            let reason = format!(
+                "cannot forget bookie {0:?} while it is running: run `esker bookie drain {0} --wait`, stop it, \
+                 then retry",
+                bookie.name
+            );
             return Err(Reject::precondition(reason));
         }
         if let Some(segment) = self.state.duty(id).example {
@@ -47,8 +54,9 @@ impl Tx<'_> {
             let topic = record.and_then(|p| Some((self.state.topic(p.topic)?.name.clone(), p.index)));
             let (topic, index) = topic.unwrap_or_default();
             let reason = format!(
-                "bookie {:?} may have records that too few others have, of {topic}/{index} for one: start it, or wait until \
-                 they are copied; if it is gone for good and they are nowhere else, `esker bookie force-close {topic}/{index}`",
+                "bookie {:?} may have records that too few others have, for example of {topic}/{index}: start it, \
+                 or wait until they are re-replicated; if it is permanently lost and they have no other replica, \
+                 run `esker bookie force-close {topic}/{index}`",
                 bookie.name
             );
             return Err(Reject::precondition(reason));

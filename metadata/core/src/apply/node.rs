@@ -132,7 +132,8 @@ impl Tx<'_> {
             // Nil: a restore gave up whatever data the name stood for.
             Some(b) if b.instance != c.instance && !b.instance.is_nil() && c.replaces != Some(b.instance) => {
                 refuse(format!(
-                    "bookie {:?} is registered with instance {}, not {}: if that data is gone for good start with --new-instance",
+                    "bookie {:?} is registered with instance {}, not {}: if that data is permanently lost, run \
+                     `esker bookie replace`",
                     c.name, b.instance, c.instance
                 ))
             }

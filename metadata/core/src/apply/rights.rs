@@ -24,7 +24,7 @@ const ITERATIONS: std::ops::RangeInclusive<u32> = 4_096..=16_384;
 impl Tx<'_> {
     /// Whether the asker may still do it: with users and rules of this name, or with all.
     pub(super) fn may_alter_rights(&self, by: Option<&Asker>, name: Option<&str>) -> Result<(), Reject> {
-        self.since(RIGHTS_VERSION, "users and rules need")?;
+        self.since(RIGHTS_VERSION, "users and ACLs need")?;
         let Some(by) = by else { return Ok(()) };
         let host = by.host.parse().map_err(|_| Reject::precondition(format!("{:?} is no address", by.host)))?;
         let names = [by.name.as_str()];
@@ -53,7 +53,7 @@ impl Tx<'_> {
             return Ok(Reply::DONE);
         }
         if self.state.acls().len() >= ACLS_MAX {
-            let reason = format!("there are {ACLS_MAX} rules, as many as may: one with a prefix says what many do");
+            let reason = format!("the limit of {ACLS_MAX} ACLs is reached: replace similar ACLs with a prefixed one");
             return Err(Reject::new(ErrorCode::PolicyViolation, reason));
         }
         self.put(Arc::new(c.acl.clone()));
@@ -204,7 +204,7 @@ fn check(acl: &Acl) -> Result<(), Reject> {
     let invalid = |reason: String| Err(Reject::new(ErrorCode::InvalidRequest, reason));
     let texts = [("name", &acl.name), ("principal", &acl.principal), ("host", &acl.host)];
     if let Some((what, _)) = texts.iter().find(|(_, text)| text.is_empty() || text.len() > TEXT_MAX) {
-        return invalid(format!("the {what} of a rule must have 1 to {TEXT_MAX} bytes"));
+        return invalid(format!("the {what} of an ACL must have 1 to {TEXT_MAX} bytes"));
     }
     if acl.resource == ResourceKind::Cluster && (acl.name != CLUSTER_NAME || acl.pattern != Pattern::Literal) {
         return invalid(format!("the only cluster is named {CLUSTER_NAME}, not {:?}", acl.name));

@@ -188,7 +188,7 @@ impl Tx<'_> {
         if usize::from(quorum.write) <= bookies {
             return Ok(());
         }
-        let reason = format!("{} copies asked for, {bookies} bookies are registered", quorum.write);
+        let reason = format!("replication factor {} exceeds the {bookies} registered bookies", quorum.write);
         Err(Reject::new(ErrorCode::InvalidReplicationFactor, reason))
     }
 }

@@ -85,7 +85,7 @@ impl Balancer {
         let basis = match (decision.by_load, self.loads.some_are_older()) {
             (true, _) => "load decides: some gateway is busy, or was within ten minutes",
             (false, true) => {
-                "numbers of partitions decide: some gateway is of an older version, which does not tell its load"
+                "numbers of partitions decide: a gateway runs an older version, which does not report its load"
             }
             (false, false) => "numbers of partitions decide: no gateway is busy",
         };

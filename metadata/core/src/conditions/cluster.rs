@@ -26,7 +26,7 @@ pub fn voters(voters: &Voters) -> Vec<Finding> {
     let mut found: Vec<Finding> = silent.iter().map(|name| gone("metadata node", name)).collect();
     found.extend(strangers.iter().map(|name| {
         let what = format!("metadata node {name} has lost its data and does not vote any more");
-        Finding::new(Code::NodeGone, name, what).next(format!("Remove {name} from the quorum and add it anew"))
+        Finding::new(Code::NodeGone, name, what).next(format!("Remove {name} from the quorum and add it again"))
     }));
     let missing: Vec<&String> = silent.iter().chain(strangers).collect();
     let left = all.saturating_sub(missing.len());
@@ -66,7 +66,7 @@ pub fn nodes(state: &State) -> Vec<Finding> {
 pub fn newborn(state: &State) -> Option<Finding> {
     let (wanted, has) = (usize::from(state.cluster()?.quorum.write), state.registered_bookies());
     let young = has < wanted && !state.topics().any(|topic| !topic.internal);
-    let what = || format!("{has} of {wanted} bookies are registered that a topic wants");
+    let what = || format!("{has} bookies are registered, and a topic's replication factor is {wanted}");
     young.then(|| Finding::new(Code::WritesBlocked, "cluster", what()).next("Start more bookies"))
 }
 

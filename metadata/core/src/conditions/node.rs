@@ -16,7 +16,7 @@ const CERTIFICATE_PAGES: i64 = 3;
 
 /// `silence` is the time since a leader of the metadata quorum with a majority behind it was heard of.
 pub fn quorum(silence: Duration) -> Option<Finding> {
-    let what = "no metadata node has a majority of the voters behind it";
+    let what = "no metadata node can reach a majority of the voters";
     (silence >= SILENCE_MAX).then(|| Finding::new(Code::QuorumLost, "metadata", what))
 }
 

@@ -72,8 +72,9 @@ fn writes_are_blocked_with_fewer_bookies_than_the_ack_quorum_whether_somebody_wr
 #[test]
 fn a_cluster_is_not_well_before_it_can_take_a_first_topic() {
     let mut w = World::new(1, 1, 0);
-    let registered =
-        |n: u64| pair(&format!("{n} of 3 bookies are registered that a topic wants"), "Start more bookies");
+    let registered = |n: u64| {
+        pair(&format!("{n} bookies are registered, and a topic's replication factor is 3"), "Start more bookies")
+    };
     assert_eq!(conditions::newborn(&w.state).map(|f| (f.what, f.next)), Some(registered(1)));
     w.ok(bookie(2));
     assert_eq!(conditions::newborn(&w.state).map(|f| (f.what, f.next)), Some(registered(2)));
@@ -170,7 +171,7 @@ fn one_voter_to_spare_is_enough() {
     let wiped = Voters { all: 3, strangers: vec!["m2".to_owned()], ..Voters::default() };
     let found = conditions::voters(&wiped);
     assert_eq!(found.iter().map(|finding| finding.code).collect::<Vec<_>>(), [Code::NodeGone, Code::NoSpare]);
-    assert!(found[0].what.contains("lost its data") && found[0].next.contains("add it anew"), "{found:?}");
+    assert!(found[0].what.contains("lost its data") && found[0].next.contains("add it again"), "{found:?}");
 }
 
 #[test]

@@ -35,7 +35,7 @@ pub async fn gather(pack: &mut Pack, admin: &Admin) {
             of_nodes(pack, admin, &status).await;
         }
         Err(why) => {
-            pack.miss("cluster.json, nodes.jsonl and what each node tells", &why);
+            pack.miss("cluster.json, nodes.jsonl and node details", &why);
         }
     }
     match pack.within(ANSWER, esker_console::events::list(admin)).await {
@@ -64,7 +64,7 @@ async fn of_nodes(pack: &mut Pack, admin: &Admin, status: &ClusterStatus) {
         let answer = tokio::time::timeout_at(until, admin.about_node(Some(role.as_str()), name, ask)).await;
         let about = match answer {
             Ok(answer) => answer.map_err(|error| match top::is_older(&error) {
-                true => "the gateway is of an older version, which can't ask nodes: upgrade it".to_owned(),
+                true => "the gateway runs an older version, which cannot query nodes: upgrade it".to_owned(),
                 false => told(error),
             }),
             Err(_) => Err("no answer in time".to_owned()),
@@ -82,11 +82,11 @@ async fn topics(pack: &mut Pack, admin: &Admin) {
     };
     let usage = match pack.within(ANSWER, admin.usage(UsageBy::Topic, true)).await {
         Ok(usage) => {
-            usage.silent.iter().for_each(|gateway| pack.miss("what passes a second", &top::missing(gateway)));
+            usage.silent.iter().for_each(|gateway| pack.miss("throughput", &top::missing(gateway)));
             usage.rows
         }
         Err(why) => {
-            pack.miss("sizes of topics, and what passes a second", &why);
+            pack.miss("topic sizes and throughput", &why);
             Vec::new()
         }
     };

@@ -28,15 +28,15 @@ pub async fn gather(pack: &mut Pack, to: &Quorum) {
     let asked = async { check::by_metadata(to).await.map_err(|why| anyhow!(why)) };
     match pack.within(2 * ANSWER, asked).await {
         Ok(told) => pack.add("check.txt", &conditions(&check::lines(&told))),
-        Err(why) => return pack.miss("what metadata nodes tell (--metadata, --tls-ca, --tls-cert, --tls-key)", &why),
+        Err(why) => return pack.miss("data from metadata nodes (--metadata, --tls-ca, --tls-cert, --tls-key)", &why),
     }
     let pool = match pack.within(ANSWER, quorum::links(to, &to.metadata, false)).await {
         Ok(pool) => pool,
-        Err(why) => return pack.miss("what nodes tell", &why),
+        Err(why) => return pack.miss("node details", &why),
     };
     let store = match roles::metadata_store(pool.network(), &to.metadata) {
         Ok(store) => store,
-        Err(error) => return pack.miss("what nodes tell", &told(error)),
+        Err(error) => return pack.miss("node details", &told(error)),
     };
     let view = View::follow(&store, CancellationToken::new());
     let ready = async {
@@ -67,7 +67,7 @@ pub async fn gather(pack: &mut Pack, to: &Quorum) {
     let all = async { Ok::<_, anyhow::Error>(asked.await) };
     match pack.within(OF_NODES, all).await {
         Ok(told) => node::add(pack, told),
-        Err(why) => pack.miss("what each node tells", &why),
+        Err(why) => pack.miss("node details", &why),
     }
 }
 
@@ -76,7 +76,7 @@ async fn ask(pool: &Pool, role: Role, address: &str) -> Result<About, String> {
     let ask = AskAbout { metrics: true, events: true };
     pool.ask::<About>(&to, role, opcode::ABOUT, &ask, ANSWER).await.map_err(|error| match error {
         RpcError::Remote(info) if info.error_code() == Some(ErrorCode::UnknownOpcode) => {
-            "it is of an older version, which tells nothing of itself: upgrade it".to_owned()
+            "it runs an older version, which does not report its details: upgrade it".to_owned()
         }
         error => told(error),
     })

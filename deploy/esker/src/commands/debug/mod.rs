@@ -39,7 +39,7 @@ pub async fn run(command: Debug) -> Result<()> {
     let target = args.output.clone().unwrap_or_else(|| PathBuf::from(format!("{folder}.tar.gz")));
     let to_stdout = target.as_os_str() == "-";
     if to_stdout && std::io::stdout().is_terminal() {
-        bail!("a bundle is nothing to read on a terminal: pass a file to --output, or pipe it on");
+        bail!("cannot write an archive to a terminal: pass a file to --output, or use a pipe");
     }
     if !to_stdout {
         // Who learns it after a minute has waited in vain.
@@ -53,7 +53,7 @@ pub async fn run(command: Debug) -> Result<()> {
     match client {
         Ok(client) => gateways::gather(&mut pack, &client.admin()).await,
         Err(why) => {
-            pack.miss("what gateways tell", &why);
+            pack.miss("data from gateways", &why);
             metadata::gather(&mut pack, &args.quorum).await;
         }
     }
@@ -74,8 +74,8 @@ pub async fn run(command: Debug) -> Result<()> {
     let place = if to_stdout { "standard output".to_owned() } else { target.display().to_string() };
     let (files, size) = (text::count(bundle.files.len(), "file"), table::bytes(bundle.bytes.len() as u64));
     eprintln!(
-        "{place} has these {files}, {size} in all. No records are in it, and what looks like a secret was taken out; names of \
-         topics, groups, clients, users and hosts are there"
+        "{place} has these {files}, {size} in total. It contains no records, and secrets are redacted; names of \
+         topics, groups, clients, users and hosts remain"
     );
     Ok(())
 }

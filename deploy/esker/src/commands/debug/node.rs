@@ -66,13 +66,13 @@ fn events(events: &[LoggedEvent]) -> String {
 
 fn unpacked(metrics: &[u8]) -> Result<String, String> {
     if metrics.is_empty() {
-        return Err("the node has too many series to tell them".to_owned());
+        return Err("the node has too many metrics to send".to_owned());
     }
     let mut text = String::new();
     let read = GzDecoder::new(metrics).take(METRICS_MAX + 1).read_to_string(&mut text);
     match read {
         Ok(bytes) if bytes as u64 <= METRICS_MAX => Ok(text),
-        Ok(_) => Err("the node has too many series for a bundle".to_owned()),
+        Ok(_) => Err("the node has too many metrics for a bundle".to_owned()),
         Err(error) => Err(format!("they can't be read: {error}")),
     }
 }

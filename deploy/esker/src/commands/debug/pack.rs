@@ -19,20 +19,20 @@ const MISSING_MAX: usize = 1_000;
 
 /// What the files are, by the beginnings of their names.
 const PAGE: &str = "\
-What an Esker cluster told of itself. No records are in here; passwords, keys and tokens were taken out.
+Diagnostics of an Esker cluster. They contain no records; passwords, keys and tokens are redacted.
 
-missing.txt     what could not be had, and why
+missing.txt     what could not be collected, and why
 here.txt        the machine on which this was collected
-check.txt       what needs a person, the worst first: RUNBOOKS.md has each word in front
+check.txt       conditions, most severe first; RUNBOOKS.md explains each code
 cluster.json    nodes, health, totals: `esker cluster status --json`
-nodes.jsonl     gateways and bookies with their space and the formats that they know
-topics.jsonl    topics with settings, sizes, and what passes a second
-groups.jsonl    consumer groups and how far they are behind
-nodes/          by role and name, what each node told:
+nodes.jsonl     gateways and bookies with their disk usage and supported versions
+topics.jsonl    topics with their configs, sizes and throughput
+groups.jsonl    consumer groups and their lag
+nodes/          details of each node, by role and name:
   about.txt     its version and machine
-  settings.txt  the settings in force, and whence each comes
+  settings.txt  its effective configuration, with the source of each value
   events.txt    its latest warnings and errors, the oldest first
-  metrics.txt   its series, as Prometheus gets them
+  metrics.txt   its Prometheus metrics
 ";
 
 /// See the module.

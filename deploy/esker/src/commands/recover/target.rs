@@ -118,7 +118,7 @@ fn vacant(data: &Path) -> Result<()> {
     match metadata.read_dir() {
         Ok(mut entries) => match entries.next() {
             None => Ok(()),
-            Some(_) => bail!("{} holds metadata already: give --data an empty folder", metadata.display()),
+            Some(_) => bail!("{} holds metadata already: pass an empty directory to --data", metadata.display()),
         },
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error).with_context(|| format!("can't look into {}", metadata.display())),
@@ -130,8 +130,8 @@ async fn blank(network: &Network, voters: &[String]) -> Result<()> {
     let mut met = BTreeSet::new();
     for voter in voters {
         let asked = quorum::ask(network, slice::from_ref(voter), AdminAsk::Identify(Identify {}), true).await;
-        let AdminReply::Identity(found) = asked.with_context(|| format!("{voter} can't be asked"))? else {
-            bail!("{voter} answered something else than was asked")
+        let AdminReply::Identity(found) = asked.with_context(|| format!("cannot query {voter}"))? else {
+            bail!("unexpected response from {voter}")
         };
         if !found.blank {
             bail!("{voter} belongs to a quorum already: stop it, empty its data directory, and start it again");
@@ -166,7 +166,7 @@ async fn put_in_folder(data: &Path, state: &State) -> Result<()> {
 async fn put(network: &Network, voters: &[String], state: &State) -> Result<()> {
     let init = InitCluster { voters: voters.to_vec(), restore: true, ..InitCluster::default() };
     let AdminReply::Born(_) = quorum::ask(network, &voters[..1], AdminAsk::Init(init), true).await? else {
-        bail!("the node answered something else than was asked")
+        bail!("unexpected response from the node")
     };
     let store = roles::metadata_store(network, voters)?;
     let expected = state.cluster().map(|cluster| (cluster.id, cluster.incarnation));
@@ -199,6 +199,6 @@ async fn put(network: &Network, voters: &[String], state: &State) -> Result<()> 
 async fn born(store: &impl MetadataStore) -> Result<Option<(ClusterId, u8)>> {
     match store.read(Query::Cluster(ClusterQuery {})).await.map_err(|error| anyhow!(error))? {
         Answer::Cluster(answer) => Ok(answer.cluster.map(|cluster| (cluster.id, cluster.incarnation))),
-        _ => bail!("the node answered something else than was asked"),
+        _ => bail!("unexpected response from the node"),
     }
 }

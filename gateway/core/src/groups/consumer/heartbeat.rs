@@ -228,10 +228,10 @@ fn check(r: &ConsumerHeartbeat) -> Result<(), Refused> {
     }
     if r.epoch == JOIN_EPOCH {
         if r.rebalance_timeout.is_none() {
-            return invalid("a member that joins must tell its rebalance timeout");
+            return invalid("a joining member must set its rebalance timeout");
         }
         if r.owned.as_ref().is_none_or(|owned| owned.values().any(|partitions| !partitions.is_empty())) {
-            return invalid("a member that joins must own nothing, and say so");
+            return invalid("a joining member must send an empty list of owned partitions");
         }
         if r.topics.is_none() && r.regex.is_none() {
             return invalid("a member that joins must subscribe");

@@ -271,7 +271,7 @@ impl<R: Rules> Pipeline<R> {
         let id = common.id;
         for InFlight { ticket, base_offset, .. } in std::mem::take(&mut self.in_flight) {
             for ticket in std::iter::once(ticket).chain(self.repeated.remove(&base_offset).unwrap_or_default()) {
-                let reason = format!("partition {id} changed its owner while the batch was under way");
+                let reason = format!("the leader of partition {id} changed while the batch was in flight");
                 common.refuse(ticket, ErrorCode::Moved, reason);
             }
         }

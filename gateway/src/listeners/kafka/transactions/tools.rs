@@ -73,7 +73,9 @@ pub async fn take_back(session: &Session, request: write_txn_markers::Request) -
                 }
                 let taken = match producer {
                     Some(producer) => take_back_one(session, &topic.name, partition_index, producer).await,
-                    None => Err(ErrorInfo::new(ErrorCode::InvalidRequest, "nobody commits by hand")),
+                    None => {
+                        Err(ErrorInfo::new(ErrorCode::InvalidRequest, "a transaction cannot be committed manually"))
+                    }
                 };
                 let error_code = taken
                     .map_or_else(|error| error.error_code().unwrap_or(ErrorCode::Internal).kafka(), |()| code::NONE);

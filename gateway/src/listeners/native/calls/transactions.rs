@@ -96,7 +96,9 @@ fn told(id: &str, code: ErrorCode) -> ErrorInfo {
             "the timeout must be between 1 ms and the gateway's transactions.timeout-max"
         }
         ErrorCode::InvalidTransactionState => "it has no transaction that can be ended like this",
-        ErrorCode::InvalidProducerMapping => "the cluster does not know this producer of it any more: begin anew",
+        ErrorCode::InvalidProducerMapping => {
+            "the producer id no longer belongs to this transactional id: initialize the producer again"
+        }
         _ => "refused",
     };
     ErrorInfo::new(code, format!("transactional id {id:?}: {why}"))
