@@ -20,6 +20,9 @@ pub async fn get(caller: Caller<'_>, request: GetBill) -> Result<Bill, ErrorInfo
     let (lately, page) = tokio::join!(gateway.telemetry.everywhere.consumed(), Page::of(caller, &request.after, true));
     let shared = BillRow { topic: String::new(), amounts: in_a_month(&lately, TopicId::default()) };
     let mut rows = Vec::from_iter((request.after.is_empty() && shared.amounts != Amounts::default()).then_some(shared));
+    if request.after.is_empty() {
+        rows.extend(gateway.cluster.view.read(deleted_topics));
+    }
     gateway.cluster.view.read(|state| rows.extend(page.topics.iter().map(|topic| row(state, topic, &page, &lately))));
     Ok(Bill {
         rows,
@@ -41,6 +44,16 @@ fn row(state: &State, topic: &TopicRecord, page: &Page, lately: &Lately) -> Bill
         ..in_a_month(lately, topic.id)
     };
     BillRow { topic: topic.name.clone(), amounts }
+}
+
+/// One row for the storage of all deleted topics in their grace period. No topic can have its name.
+fn deleted_topics(state: &State) -> Option<BillRow> {
+    let mut amounts = Amounts::default();
+    for stored in state.trashed_topics().flat_map(|topic| records(state, topic)).map(|record| state.stored(record)) {
+        amounts.disk_bytes += stored.on_disks;
+        amounts.bucket_bytes += stored.compressed;
+    }
+    (amounts != Amounts::default()).then(|| BillRow { topic: "(deleted topics)".to_owned(), amounts })
 }
 
 fn in_a_month(lately: &Lately, topic: TopicId) -> Amounts {
