@@ -36,6 +36,7 @@ import logins
 import near
 import registry
 import replay
+import rust_client
 import streams
 import transactions
 import versions
@@ -231,6 +232,7 @@ PARTS = {
     "compacted": compacted.checks,
     "replay": replay.checks,
     "near": near.checks,
+    "rust": rust_client.checks,
     "load": load_checks,
 }
 # By name alone: programs that take long.
