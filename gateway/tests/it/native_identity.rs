@@ -12,6 +12,7 @@ use esker_types::Quorum;
 use esker_types::units::Interval;
 use rcgen::DnType;
 
+use crate::consumers::eventually;
 use crate::kafka_listeners::{certificate, provider, token};
 use crate::world::{World, numbered, producer, read_all, send, within};
 
@@ -66,7 +67,7 @@ async fn a_native_client_shows_new_tokens_before_the_old_ones_end() {
     may_all_on(&world, "User:ann", "orders");
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("a clock").as_secs();
     let claims = |end: u64| format!(r#"{{"sub":"ann","iss":"https://id.example.com","aud":"esker","exp":{end}}}"#);
-    let (good, late) = (token(&key, &claims(now + 60)), token(&key, &claims(now - 60)));
+    let (good, late) = (token(&key, &claims(now + 600)), token(&key, &claims(now - 60)));
     let asked = Arc::new(AtomicU32::new(0));
     let (counted, shown) = (asked.clone(), good.clone());
     let tokens = Tokens::new(move || {
@@ -80,9 +81,8 @@ async fn a_native_client_shows_new_tokens_before_the_old_ones_end() {
     let mut reader = ann.reader("orders", 0, Start::Earliest);
     within(reader.open()).await.expect("opens");
     let connections = world.gateways["gateway-1"].server.addresses().quic;
-    while asked.load(Ordering::Relaxed) < 8 {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    // A request replaces the connection if this process stalled for longer than the login lasts.
+    eventually(async || ann.admin().describe_topic("orders").await.is_ok() && asked.load(Ordering::Relaxed) >= 8).await;
     send(&producer(&ann), "orders", 0, 0..1).await;
     let fetched = within(reader.next()).await.expect("told").expect("readable");
     assert_eq!(fetched.first_offset(), 0, "at {connections}");

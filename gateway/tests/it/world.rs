@@ -212,7 +212,16 @@ impl World {
     }
 
     pub async fn client(&self, gateways: &[&str]) -> Client {
-        Client::connect(self.client_config(gateways)).await.expect("connects")
+        // A stalled machine can miss the connect timeout.
+        let connect = async {
+            loop {
+                match Client::connect(self.client_config(gateways)).await {
+                    Err(error) if error.retryable() => println!("{error}"),
+                    connected => return connected.expect("connects"),
+                }
+            }
+        };
+        within(connect).await
     }
 
     pub fn path(&self, name: &str) -> PathBuf {

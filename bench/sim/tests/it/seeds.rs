@@ -8,14 +8,18 @@ use esker_sim::shrink::shrink;
 use esker_sim::sometimes::Sometimes;
 use esker_types::AllRules;
 
-/// Seeds of the log that a release build runs on every test, a tenth as many with a bucket, of machines and with
+/// Seeds of the log that a release build runs with `ESKER_LONG=1`, a tenth as many with a bucket, of machines and with
 /// segments that take the place of others, and a twentieth with transactions and with retention by time.
 const SEEDS: u64 = 100_000;
 
-/// Many seeds, no broken promise, and every case that matters was met. In a dev build a hundredth of it.
+/// Many seeds, no broken promise, and every case that matters was met. By default a tenth of them, in a dev build a hundredth.
 #[test]
 fn many_seeds() {
-    let share = if cfg!(debug_assertions) { 100 } else { 1 };
+    let share = match std::env::var_os("ESKER_LONG") {
+        _ if cfg!(debug_assertions) => 100,
+        Some(_) => 1,
+        None => 10,
+    };
     let count = number("ESKER_SIM_SEEDS").unwrap_or(SEEDS / share);
     let first = number("ESKER_SIM_FIRST").unwrap_or(0);
     let mut cases = Sometimes::default();
