@@ -195,7 +195,7 @@ fn print(plan: &Plan, json: bool) -> Result<()> {
                 json!({ "topic": topic.name, "partition": index, "id": partition.0, "log_start": report.log_start,
                     "in_bucket_to": report.in_bucket_to, "known_to": report.known_to, "open_from": report.open_from,
                     "missing": ranges(&report.missing), "retired": report.retired.as_ref().map(range),
-                    "goes_on_at": report.goes_on_at,
+                    "goes_on_at": report.goes_on_at, "deleted": topic.trashed.is_some(),
                     "segments": report.segments, "newer_segments": report.newer })
             })
             .collect();
@@ -217,7 +217,7 @@ fn print(plan: &Plan, json: bool) -> Result<()> {
         .map(|Outcome { topic, index, report, .. }| {
             let missing: Vec<String> = report.missing.iter().map(|r| format!("{}..{}", r.from, r.to)).collect();
             vec![
-                format!("{}/{index}", topic.name),
+                format!("{}/{index}{}", topic.name, if topic.trashed.is_some() { " (deleted)" } else { "" }),
                 format!("{}..{}", report.log_start, report.in_bucket_to),
                 if missing.is_empty() { "-".to_owned() } else { missing.join(" ") },
                 report.open_from.map_or("-".to_owned(), |from| from.max(report.in_bucket_to).to_string()),

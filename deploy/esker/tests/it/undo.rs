@@ -7,13 +7,15 @@ use std::process::{Command, Output};
 
 use esker_bench::wait::{until, until_ok};
 use esker_client::{Client, ClientConfig, Record, TransactionConfig, Trust};
+use esker_types::PageKey;
 use tempfile::TempDir;
 
 use crate::recover::{backed_up, documents, names};
 use crate::support::{ESKER, Standalone, ok, refused};
 
 /// Every segment is folded at once, and what it replaces is deleted a second later.
-const EAGER: [&str; 7] = [
+const EAGER: [&str; 8] = [
+    "gateway.objects.fold-age=200ms",
     "gateway.objects.fold-segments=1",
     "gateway.objects.grave-grace=1s",
     "gateway.objects.retention-interval=200ms",
@@ -98,7 +100,7 @@ fn history(bucket: &Path) -> BTreeSet<String> {
     while let Some(path) = open.pop() {
         match std::fs::read_dir(&path) {
             Ok(entries) => open.extend(entries.flatten().map(|entry| entry.path())),
-            Err(_) => _ = keys.insert(path.display().to_string()),
+            Err(_) => _ = keys.insert(path.strip_prefix(bucket).expect("below it").display().to_string()),
         }
     }
     keys
@@ -144,15 +146,16 @@ async fn a_topic_deleted_during_a_transaction_returns_after_a_crash() {
 async fn a_read_only_copy_survives_the_deletions_of_its_source_and_changes_nothing() {
     let (bucket, folder) = (temporary(), temporary());
     let mut original = start(temporary(), &bucket).await;
-    let topics = [("kept", "retention.ms=-1"), ("trimmed", "retention.ms=-1"), ("table", "cleanup.policy=compact")];
-    for (topic, config) in topics {
+    for (topic, config) in [("trimmed", "retention.ms=-1"), ("table", "cleanup.policy=compact")] {
         create(&original, topic, config);
         offload(&original, &bucket, topic, 0..5);
     }
-    offload(&original, &bucket, "kept", 5..10);
+    let mut replaced = history(bucket.path());
+    create(&original, "kept", "retention.ms=-1");
+    offload(&original, &bucket, "kept", 0..10);
     offload(&original, &bucket, "trimmed", 5..10);
     ok(recover(&bucket, &folder, &["--read-only"]), &["recover"]);
-    let needed = history(bucket.path());
+    replaced.extend(history(bucket.path()).into_iter().filter(|key| key.parse::<PageKey>().is_ok()));
 
     // The copy has cached nothing when the original replaces every manifest, trims one topic and compacts another.
     original.ok(&["topic", "delete-records", "trimmed", "--partition", "0", "--before", "5"]);
@@ -162,9 +165,8 @@ async fn a_read_only_copy_survives_the_deletions_of_its_source_and_changes_nothi
     offload(&original, &bucket, "trimmed", 10..15);
     until("the original has compacted", || consume(&original, "table") == lines(3..8));
     until_ok("the original has deleted what it replaced", || {
-        let left: Vec<String> = history(bucket.path()).intersection(&needed).cloned().collect();
-        // Two objects of `kept` and one of `trimmed`.
-        if left.len() <= 3 { Ok(()) } else { Err(format!("{left:?}")) }
+        let left: Vec<String> = history(bucket.path()).intersection(&replaced).cloned().collect();
+        if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
     });
     original.stop().await;
     let before = names(bucket.path());

@@ -132,6 +132,8 @@ pub async fn take_over(gateway: &Gateway, partition: PartitionId, coordinator: &
                     tracing::info!(%partition, %name, groups = copied.len(), "restored committed offsets from their backup");
                     break;
                 }
+                // The source cluster has just replaced it. The next attempt lists the new one.
+                Err(error) if error.kind == Kind::NotFound && bucket.store.is_read_only() => return Err(error),
                 // An older one is better than none.
                 Err(error) if error.kind.is_loss() => {
                     tracing::error!(%partition, %error, "a copy of the offsets of consumer groups is of no use");

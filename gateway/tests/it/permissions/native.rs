@@ -117,12 +117,10 @@ fn topic_rows() -> Vec<Row<Frame>> {
             call(op::CALL_LIST_DELETED_TOPICS, ListDeletedTopics::default())
         })
         .shows(Fixture::topic),
-        row(
-            "Delete:Topic Create:Topic|Delete:Cluster Create:Topic|Delete:Topic Create:Cluster|Delete:Cluster Create:Cluster",
-            Deleted,
-            |f| call(op::CALL_UNDELETE_TOPIC, UndeleteTopic::new(f.topic(), Vec::new(), String::new())),
-        ),
-        row("Delete:Topic Read:Topic Create:Cluster|Delete:Cluster Read:Topic Create:Cluster", Deleted, |f| {
+        row("Delete:Topic|Delete:Cluster Create:Topic|Create:Cluster", Deleted, |f| {
+            call(op::CALL_UNDELETE_TOPIC, UndeleteTopic::new(f.topic(), Vec::new(), String::new()))
+        }),
+        row("Delete:Topic|Delete:Cluster Read:Topic Create:Cluster", Deleted, |f| {
             call(op::CALL_UNDELETE_TOPIC, UndeleteTopic::new(f.topic(), Vec::new(), format!("restored-{}", f.topic())))
         }),
         row("Delete:Topic|Delete:Cluster", Deleted, |f| {
