@@ -115,11 +115,11 @@ try {
   await tabTo("Move it to");
   await page.keyboard.press("ArrowDown");
   await press("Move");
-  if (!(await page.textContent("main")).includes("serves it now")) tell("keys did not move a partition");
+  if (!(await page.textContent("main")).includes("is now the leader")) tell("keys did not move a partition");
   await followed();
   await press("Groups");
   await press("billing");
-  await tabTo("Let it go on from");
+  await tabTo("Reset to");
   await page.keyboard.type("oldest");
   await press("Show what would change");
   await press("Reset the group");

@@ -25,10 +25,10 @@ pub fn name(row: &BillRow) -> &str {
 /// What all of it comes to, and how sure that is.
 pub fn headline(bill: &Bill) -> String {
     let basis =
-        format!("at today's sizes and the pace of the last {}", Spoken(Duration::from_secs(bill.measured_seconds)));
+        format!("at current sizes and the rate of the last {}", Spoken(Duration::from_secs(bill.measured_seconds)));
     match total(bill, &bill.sum()) {
         Some(total) => format!("{total} a month, {basis}"),
-        None => format!("A month's amounts, {basis}. To see money, set [gateway.prices] at the gateways"),
+        None => format!("A month's amounts, {basis}. To see costs, set [gateway.prices] on the gateways"),
     }
 }
 
@@ -86,6 +86,6 @@ mod tests {
         bill.prices = Some(Prices { currency, disk_gib_month: 10.0, bucket_gib_month: 0.0101, ..Prices::default() });
         sort(&mut bill);
         assert_eq!(items(&bill, &bill.rows[0].amounts)[0], "1,000.00 (100.0 GiB)");
-        assert_eq!(headline(&bill), "1,005.05 EUR a month, at today's sizes and the pace of the last 10 min");
+        assert_eq!(headline(&bill), "1,005.05 EUR a month, at current sizes and the rate of the last 10 min");
     }
 }

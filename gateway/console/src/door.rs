@@ -40,8 +40,8 @@ pub enum OpenError {
     #[error("can't listen on {address}: {source}; choose another address, or stop what uses it")]
     Listen { address: String, source: std::io::Error },
     #[error(
-        "{0} is reached from other machines, so that passwords and records would pass in the open: name a certificate \
-         (cert) and its key, or listen on 127.0.0.1"
+        "{0} is reachable from other machines, so the console requires TLS: set a certificate (cert) and its key, \
+         or listen on 127.0.0.1"
     )]
     Open(SocketAddr),
     #[error("can't use {path}: {reason}")]

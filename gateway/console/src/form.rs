@@ -18,7 +18,7 @@ impl Form {
     pub async fn read(body: Body) -> Result<Self, Trouble> {
         let body = to_bytes(body, BYTES_MAX).await;
         let body =
-            body.map_err(|_| Trouble::new(axum::http::StatusCode::PAYLOAD_TOO_LARGE, "that is too much at once"))?;
+            body.map_err(|_| Trouble::new(axum::http::StatusCode::PAYLOAD_TOO_LARGE, "the request is too large"))?;
         Ok(Self(Arc::new(url::form_urlencoded::parse(&body).into_owned().collect())))
     }
 

@@ -37,7 +37,7 @@ pub fn origin(headers: &HeaderMap, method: &Method, is_api: bool, public: Option
         Some(origin) if !ours(origin) && !public.is_some_and(|url| url.is_origin(origin)) => {
             return refuse("cross-origin request rejected: set gateway.console.public-url if there is a proxy");
         }
-        None if !is_api => return refuse("the browser does not say from which page this comes"),
+        None if !is_api => return refuse("the request has no Origin header"),
         _ => {}
     }
     if is_api && !headers.contains_key(REQUESTED) {

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use esker_client::{Error, ErrorCode, ReadError, ResetError};
 
-pub const ENDED: &str = "Your login has ended. Log in again.";
+pub const ENDED: &str = "Your session has expired. Log in again.";
 
 /// Becomes a page or JSON, whatever was asked for: [`crate::Console::answer`] does that.
 #[derive(Clone, Debug)]

@@ -236,7 +236,7 @@ async fn where_a_login_is_wanted_everybody_has_his_own_rights() {
         broker.ok(&["user", "set", "root", "--new-password-file", &password, "--admin", "true"]);
         let root = [("Authorization", "Basic cm9vdDpvcGVuIHNlc2FtZQ==")];
         until_ok("the guess is told", || match program.ask("GET", "/events", &root, "").body {
-            page if page.contains("<strong>User:ann</strong> was not let in") => Ok(()),
+            page if page.contains("<strong>User:ann</strong> failed to authenticate") => Ok(()),
             page => Err(page),
         });
 
@@ -356,7 +356,7 @@ async fn it_says_what_the_command_line_says_and_moves_partitions() {
         assert!(page.body.contains(&format!("<option>{to}</option>")), "{}", page.body);
         let token = page.token();
         let done = beside.browser.send("/topics/moved/move", &[("token", &token), ("partition", "0"), ("to", to)]);
-        assert!(done.status == 200 && done.body.contains(&format!("{to} serves it now")), "{}", done.body);
+        assert!(done.status == 200 && done.body.contains(&format!("{to} is now the leader")), "{}", done.body);
         let back = beside.browser.call("/api/v1/topics/moved/move", &json!({ "partition": 0, "to": from }));
         assert_eq!((&back.json()["from"], &back.json()["to"]), (&json!(to), &json!(from)));
         until("all is well", || beside.browser.top() == "All is well");

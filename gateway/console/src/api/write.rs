@@ -14,7 +14,7 @@ use crate::start::typed;
 use crate::trouble::Trouble;
 
 fn parse<T: DeserializeOwned>(body: &Bytes) -> Result<T, Trouble> {
-    serde_json::from_slice(body).map_err(|error| Trouble::bad(format!("the body is not what is asked for: {error}")))
+    serde_json::from_slice(body).map_err(|error| Trouble::bad(format!("invalid request body: {error}")))
 }
 
 #[derive(Deserialize)]

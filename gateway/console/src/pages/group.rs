@@ -119,7 +119,7 @@ pub async fn reset(caller: Caller, Extension(form): Extension<Form>) -> Result<R
         return Err(Trouble::bad("there is nothing to set"));
     }
     caller.link.client.admin().apply_offset_reset(name, &moves).await?;
-    let said = format!("Its members go on there when they come back: {} offsets are set.", number(moves.len() as u64));
+    let said = format!("{} offsets are set. The group's consumers resume from them.", number(moves.len() as u64));
     let top = Top::of(&caller, "groups").await;
     let back = format!("/group?name={}", link(name));
     render(&Done { top, title: format!("Group {name} is reset"), said, back, word: "Back to the group" })

@@ -84,7 +84,7 @@ pub fn state(group: &GroupInfo) -> &str {
         "Empty" => "nobody reads",
         "Stable" => "reading",
         "Dead" => "gone",
-        "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => "sharing out partitions",
+        "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => "rebalancing",
         other => other,
     }
 }

@@ -27,7 +27,7 @@ impl Top {
     pub async fn of(caller: &Caller, page: &'static str) -> Self {
         let health = match caller.link.status().await {
             Ok(status) => Health::of(&status),
-            Err(error) => Health::new("unknown", format!("Whether all is well is not known: {error}")),
+            Err(error) => Health::new("unknown", format!("Cluster health is unknown: {error}")),
         };
         Self { page, health, user: caller.user.clone(), token: caller.token.clone() }
     }
@@ -46,7 +46,7 @@ impl Health {
                 Some(silence) => Self::new("warn", silence),
                 None => Self::new("ok", "All is well"),
             },
-            [] => Self::new("unknown", "The gateway is of an older version, which does not say whether all is well"),
+            [] => Self::new("unknown", "The gateway runs an older version, which does not report cluster health"),
             [worst, others @ ..] => {
                 let short = format!("{}: {}", worst.title, worst.what);
                 Self { tone: tone(worst), line: worst.to_string(), short, more: others.len() }

@@ -156,7 +156,8 @@ pub async fn move_partition(
     let moved = caller.link.client.admin().move_partition(&topic, partition, form.need("to")?).await?;
     let pause = moved.pause_us as f64 / 1e3;
     let said = format!(
-        "{} serves it now, in place of {}. Nothing was copied; it took no records for {pause:.1} ms, and clients follow by themselves.",
+        "{} is now the leader, in place of {}. Nothing was copied; writes paused for {pause:.1} ms, and clients \
+         follow automatically.",
         moved.to, moved.from
     );
     let top = Top::of(&caller, "topics").await;

@@ -90,7 +90,7 @@ impl Noted {
         let text = |key: &str| value[key].as_str().unwrap_or_default().to_owned();
         let what = match value["event"].as_str()? {
             "login" => "logged in",
-            "login-refused" => "was not let in",
+            "login-refused" => "failed to authenticate",
             "refused" => "was refused",
             "changed" => "changed rights",
             "operation" => "ran the operation",
@@ -98,8 +98,7 @@ impl Noted {
         };
         let times = value["times"].as_u64().unwrap_or(1);
         // By the administrator's certificate, or at a door that asks nobody.
-        let who =
-            Some(text("who")).filter(|who| !who.is_empty()).unwrap_or_else(|| "Somebody without a login".to_owned());
+        let who = Some(text("who")).filter(|who| !who.is_empty()).unwrap_or_else(|| "An anonymous client".to_owned());
         Some(Self { at_ms, what, who, from: text("from"), about: text("what"), times })
     }
 }
