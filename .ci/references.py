@@ -85,8 +85,8 @@ def configuration(esker: Esker) -> str:
         keys: dict[str, tuple[str, str]] = {}
         for line in esker.run("config", "show", "--role", role, "--all").splitlines():
             # A table or key without a default is commented out.
-            if name := re.fullmatch(r"(?:# )?\[([a-z.-]+)\]", line):
-                keys = sections.setdefault(name[1], (" ".join(comment), {}))[1]
+            if header := re.fullmatch(r"(?:# )?\[([a-z.-]+)\]", line):
+                keys = sections.setdefault(header[1], (" ".join(comment), {}))[1]
             elif key := re.fullmatch(r"([a-z-]+) = (.*)|# ([a-z-]+) =", line):
                 keys[key[1] or key[3]] = (f"`{key[2]}`" if key[2] else "none", " ".join(comment))
             elif line.startswith("#"):

@@ -21,7 +21,7 @@ EXPECTED = {
     "esker_topic_tier_read_bytes_total": ("topic", "tier"),
     "esker_zone_sent_bytes_total": ("zone", "to"),
 }
-NEWER = "Nothing yet, or a version of Esker that does not count it"
+NEWER = "No data yet, or this version of Esker lacks the metric"
 NO_BUCKET = "No bucket is set"
 
 
@@ -47,61 +47,61 @@ def cluster() -> Json:
     ready = {1: ("ready", GOOD), 0: ("not ready", WARN), -1: ("no answer", BAD)}
     soon = {1: ("within days", WARN), 2: ("now", BAD)}
     held = '(esker_condition{$nodes,severity="page"} > bool 0) * 2 or (esker_condition{$nodes,severity="warn"} > bool 0)'
-    return dashboard("esker-cluster", "Esker: cluster", "Is all well, and if not, where to look", [
-        stat("Urgent conditions", "Above 0 somebody is needed now: RUNBOOKS.md has a heading for each code that is shown below.",
+    return dashboard("esker-cluster", "Esker: cluster", "Health, latency and throughput", [
+        stat("Urgent conditions", "Above 0, act now. RUNBOOKS.md has a heading for each code that is shown below.",
              'sum(max by (code) (esker_condition{$nodes,severity="page"}) > bool 0)', bad=1),
-        stat("Warnings", "Above 0 somebody is needed within days: the codes are shown below.",
+        stat("Warnings", "Above 0, act within days. The codes are shown below.",
              'sum(max by (code) (esker_condition{$nodes,severity="warn"}) > bool 0)', warn=1),
-        stat("Nodes without answer", "Nodes that Prometheus does not reach. Start them, or take them off its list.",
+        stat("Nodes down", "Nodes that Prometheus cannot scrape. Start them, or remove them from its targets.",
              "count(up{$nodes} == 0) or vector(0)", warn=1),
-        stat("Nodes not ready", "Nodes that answer and can't do their work yet. Their /readyz says why, in one line.",
+        stat("Nodes not ready", "Nodes that are running but not ready. Their /readyz says why.",
              "count(esker_ready{$nodes} == 0) or vector(0)", warn=1),
-        stat("Written", "Bytes of records that producers had acknowledged, per second.", rate("esker_gateway_appended_bytes_total"), "Bps"),
-        stat("Read", "Bytes of records sent to consumers, per second. Several groups read the same records several times.",
+        stat("Produced", "Bytes of records acknowledged to producers, per second.", rate("esker_gateway_appended_bytes_total"), "Bps"),
+        stat("Consumed", "Bytes of records sent to consumers, per second. Several groups read the same records several times.",
              rate("esker_gateway_read_bytes_total"), "Bps"),
-        states("Conditions", "What needs a person, how soon, and for how long already. The codes are headings of RUNBOOKS.md.",
+        states("Conditions", "Conditions that need operator action. The codes are headings of RUNBOOKS.md.",
                query(f"max by (code) ({held}) > 0", "{{code}}"), soon, "All is well"),
-        states("Nodes", "Many at once: look at what they share, such as a host, a zone or the metadata quorum.",
+        states("Nodes", "If many fail at once, check what they share: a host, a zone or the metadata quorum.",
                query("min by (job, instance) (esker_ready{$nodes}) or min by (job, instance) (up{$nodes}) - 1", "{{job}} {{instance}}"),
                ready),
         row("Clients"),
-        graph("Time until a batch is acknowledged", "Producers wait for so long. Above the line one of a hundred takes over a "
-              "second: look at disks, under Storage.",
+        graph("Produce latency", "Time until a batch is acknowledged. If p99 is above the line of one "
+              "second, check the disks under Storage.",
               query(quantile(0.5, "esker_gateway_append_seconds"), "half are faster"),
-              query(quantile(0.99, "esker_gateway_append_seconds"), "99 of 100 are faster"), unit="s", bad=1,
-              empty="Nobody writes", width=6),
-        graph("Where that time goes", "On average. Much for copies: a slow disk or network, under Storage. Much for admission: quotas, or "
-              "more at once than the gateway has room for.",
+              query(quantile(0.99, "esker_gateway_append_seconds"), "p99. Above the line, check the volume's limits."), unit="s", bad=1,
+              empty="No produce traffic", width=6),
+        graph("Produce latency by stage", "Averages. High for copies (replication): a slow disk or network. High for admission: "
+              "quotas, or full buffers on the gateway.",
               query(f"{rate('esker_gateway_append_stage_seconds_sum', 'stage')} / "
                     f"{rate('esker_gateway_append_stage_seconds_count', 'stage')} >= 0", "{{stage}}"), unit="s",
-              empty="Nobody writes", width=6),
-        graph("Batches that failed", "0 most of the time. Producers try again by themselves; if it lasts, a condition says why.",
+              empty="No produce traffic", width=6),
+        graph("Produce errors", "Normally 0. Producers retry automatically; if errors last, a condition says why.",
               query(rate("esker_gateway_append_errors_total"), "refused or failed"),
               query(rate("esker_gateway_append_timeouts_total"), "outcome unknown"), unit="cps", width=6),
-        graph("Busiest clients", "The ten with the most bytes in the time shown: who is behind a sudden load?",
+        graph("Busiest clients", "The ten clients with the most bytes in the time shown.",
               query(busiest("esker_client_bytes_total", "client, direction"), "{{client}}, {{direction}}"), unit="Bps", empty=NEWER,
               width=6),
         row("Gateways"),
-        graph("Bytes by gateway", "Much the same for all when they are busy: partitions move by themselves until they are.",
+        graph("Bytes by gateway", "Similar for all gateways under load, because partitions are balanced automatically.",
               query(f"{rate('esker_gateway_appended_bytes_total', 'instance')} + {rate('esker_gateway_read_bytes_total', 'instance')}",
                     "{{instance}}"), unit="Bps"),
-        graph("Partitions by gateway", "After a gateway has gone the others have its partitions within seconds.",
+        graph("Partitions by gateway", "If a gateway stops, the others take over its partitions within seconds.",
               query("sum by (instance) (esker_gateway_partitions{$nodes})", "{{instance}}")),
-        graph("Connections", "A sudden fall: clients can't reach the gateways. Refused ones are too many, or have a wrong password.",
-              query("sum(esker_gateway_quic_connections{$nodes})", "Esker's clients"),
-              query("sum(esker_gateway_kafka_connections{$nodes})", "Kafka's clients"),
+        graph("Connections", "A sudden drop: clients cannot reach the gateways. Rejections: a limit, or failed authentication.",
+              query("sum(esker_gateway_quic_connections{$nodes})", "Native clients"),
+              query("sum(esker_gateway_kafka_connections{$nodes})", "Kafka clients"),
               query("sum(increase(esker_gateway_quic_connections_refused_total{$nodes}[$__rate_interval])) + "
                     "sum(increase(esker_gateway_kafka_connections_refused_total{$nodes}[$__rate_interval])) + "
                     "sum(increase(esker_gateway_logins_refused_total{$nodes}[$__rate_interval]))", "refused")),
         row("Metadata"),
-        graph("Time of a change", "New topics, owners and segments wait for so long. Above the line: a slow disk of a metadata node, or a "
+        graph("Metadata latency", "Time to commit a metadata change. Above the line: a slow disk on a metadata node, or a "
               "slow network between them.",
               query(quantile(0.99, "esker_metadata_propose_seconds"), "change"),
               query(quantile(0.99, "esker_metadata_log_commit_seconds"), "write to disk, a part of it"), unit="s", warn=0.5,
-              empty="Nothing changes"),
-        graph("Elections", "One after a restart of the leader. Again and again: metadata nodes lack CPU time, or don't reach each other.",
+              empty="No metadata changes"),
+        graph("Elections", "One after a leader restarts. If they repeat, check the metadata nodes' CPU and network.",
               query("sum by (instance) (increase(esker_metadata_campaigns_total{$nodes}[$__rate_interval]))", "{{instance}}")),
-        graph("Versions", "Two for the time of an upgrade. Then `esker cluster finalize` turns on what the new one can do.",
+        graph("Versions", "Two during an upgrade. Afterwards, `esker cluster finalize` enables the new features.",
               query("count by (version) (esker_build_info{$nodes})", "{{version}}"), empty=NEWER),
     ])
 
@@ -112,37 +112,37 @@ def topics() -> Json:
     furthest = f"and on (group, topic) topk(10, max by (group, topic) (max_over_time(esker_group_lag_seconds{lag}[$__range] @ end())))"
     nobody = "No group has committed offsets of these topics"
     both = 'label_values({__name__=~"esker_group_lag_records|esker_topic_appended_bytes_total",cluster=~"$cluster"}, topic)'
-    return dashboard("esker-topics", "Esker: topics and groups", "What grows, who reads it, and who is late", [
-        stat("Furthest behind", "Age of the oldest record that a group has not committed. Steady is well, rising is not.",
+    return dashboard("esker-topics", "Esker: topics and groups", "Throughput, size and consumer lag", [
+        stat("Highest lag", "Age of the oldest record that a group has not committed. It should not keep rising.",
              f"max(esker_group_lag_seconds{lag})", "s", empty="no groups", width=6),
-        stat("Records behind", "Records that groups have not committed, all together.", f"sum(esker_group_lag_records{lag})", "short",
+        stat("Lag in records", "Records that groups have not committed, all together.", f"sum(esker_group_lag_records{lag})", "short",
              empty="no groups", width=6),
         stat("Groups", "Consumer groups that the cluster knows, with members or without.",
              "sum(esker_gateway_groups_groups{$nodes})", width=6),
-        stat("Written, all topics", "Bytes of records acknowledged per second, whatever topic is chosen above.",
+        stat("Produced, all topics", "Bytes of records acknowledged per second, whatever topic is chosen above.",
              rate("esker_gateway_appended_bytes_total"), "Bps", width=6),
         row("Groups"),
-        graph("Time behind", "A line that rises as fast as time passes: the group reads nothing. `esker group describe` says where.",
+        graph("Lag in seconds", "If a line rises as fast as time passes, the group is stalled. See `esker group describe`.",
               query(f"max by (group, topic) (esker_group_lag_seconds{lag}) {furthest}", "{{group}}, {{topic}}"),
               unit="s", empty=nobody, width=12),
-        graph("Records behind", "Rising: the group takes fewer records than come. It wants more members, up to one for each partition.",
+        graph("Lag in records", "If it rises, the group is too slow. Add consumers, up to one per partition.",
               query(f"max by (group, topic) (esker_group_lag_records{lag}) {furthest}", "{{group}}, {{topic}}"), empty=nobody, width=12),
         row("Topics"),
-        graph("Written by topic", "The ten with the most bytes in the time shown. A jump: ask who writes it, under Busiest clients.",
+        graph("Produced by topic", "The top ten in the time shown. To find a producer, see Busiest clients.",
               query(busiest("esker_topic_appended_bytes_total", "topic", named), "{{topic}}"), unit="Bps", empty=NEWER),
-        graph("Read by topic", "The ten with the most bytes in the time shown. Far more than is written: somebody reads history.",
+        graph("Consumed by topic", "The top ten in the time shown. Far more than is produced indicates a replay.",
               query(busiest("esker_topic_read_bytes_total", "topic", named), "{{topic}}"), unit="Bps", empty=NEWER),
-        graph("By door", "Which clients the topics chosen above have: Kafka's or Esker's own.",
+        graph("By API", "Traffic of the selected topics on the Kafka API and on the native API.",
               query(rate("esker_topic_appended_bytes_total", "door", named), "written, {{door}}"),
               query(rate("esker_topic_read_bytes_total", "door", named), "read, {{door}}"), unit="Bps", empty=NEWER),
-        graph("Read by place", "Readers that keep up are served from memory. Much from bookies: they lag by more than `tail-cache` holds.",
+        graph("Consumed by tier", "Live consumers are served from memory. Reads from bookies mean that they lag beyond `tail-cache`.",
               query(rate("esker_topic_tier_read_bytes_total", "tier", named), "{{tier}}"), unit="Bps", empty=NEWER, width=12),
         graph("Sent into zones", "Of all topics. What leaves a gateway's own zone is charged for: `esker cluster bill` has it by topic.",
               query(rate("esker_zone_sent_bytes_total", "zone, to"), "{{zone}}, {{to}}"), unit="Bps", empty="No zones are set", width=12),
-        graph("Stored by topic", "The ten largest. One that only grows keeps all: `esker topic alter NAME --config retention.ms=...`",
+        graph("Stored by topic", "The ten largest. A topic that only grows may have no `retention.ms`.",
               query(f"sum by (topic) (esker_topic_stored_bytes{lag}) and on (topic) "
                     f"topk(10, sum by (topic) (esker_topic_stored_bytes{lag} @ end()))", "{{topic}}"), unit="bytes", empty=NEWER, width=12),
-        graph("Stored by place", "With a bucket most of it should be there; what only bookies have is what is new.",
+        graph("Stored by tier", "With tiered storage, most data should be in the bucket.",
               query(f"sum by (tier) (esker_topic_stored_bytes{lag})", "{{tier}}"), unit="bytes", empty=NEWER, width=12),
     ], variable("topic", "Topic", both, ".*"))
 
@@ -150,41 +150,41 @@ def topics() -> Json:
 def storage() -> Json:
     used = "esker_bookie_journal_bytes{$nodes} / (esker_bookie_journal_bytes{$nodes} + esker_bookie_disk_free_bytes{$nodes})"
     copied = "time() - max(esker_metadata_backup_timestamp_seconds{$nodes} > 0)"
-    return dashboard("esker-storage", "Esker: storage", "Bookies' disks, and the bucket behind them", [
-        stat("Fullest disk", "From 75 % on bookies let go of what the bucket has too. Near 100 % they refuse new records.", f"max({used})",
+    return dashboard("esker-storage", "Esker: storage", "Bookies' disks and tiered storage", [
+        stat("Fullest disk", "From 75%, offloaded segments are evicted. Near 100%, bookies reject writes.", f"max({used})",
              "percentunit", 0.85, 0.95),
-        stat("Bookies that refuse records", "Their disks are full: see disk-full in RUNBOOKS.md.",
+        stat("Bookies that reject writes", "Their disks are full: see disk-full in RUNBOOKS.md.",
              "count(esker_bookie_admission_level{$nodes} > 0) or vector(0)", bad=1),
         stat("Damaged entries", "Found by checksums and repaired from other bookies. If it does not fall to 0, look at the disk.",
              "sum(esker_bookie_damaged_entries{$nodes}) + sum(esker_bookie_limbo_segments{$nodes})", warn=1),
-        stat("Waits for the bucket", "Age of the oldest segment that should be in the bucket. A few minutes at most.",
+        stat("Offload delay", "Age of the oldest segment that should be in the bucket. A few minutes at most.",
              "max(esker_gateway_offload_backlog_age_seconds{$nodes})", "s", 300, 900),
-        stat("Last copy of the metadata", "So old is what a cluster that is rebuilt from the bucket knows of its topics.",
+        stat("Metadata backup age", "A restore would miss the metadata changes of this period.",
              copied, "s", 900, 3600, NO_BUCKET),
-        stat("Producers slowed down", "Share of time that batches wait because disks fill up and the bucket takes too little. 0 is well.",
+        stat("Producers throttled", "Share of time that batches are delayed because offload is behind. Normally 0.",
              "sum(rate(esker_gateway_throttled_milliseconds_total{$nodes}[$__rate_interval])) / 1000", "percentunit", 0.01, 0.1),
         row("Bookies"),
-        graph("Disk used", "Much the same for all. One that is fuller than the others has a smaller disk, or shares it.",
+        graph("Disk used", "Normally similar for all bookies. A fuller one has a smaller or shared disk.",
               query(f"max by (instance) ({used})", "{{instance}}"), unit="percentunit", warn=0.85, bad=0.95, top=1),
-        graph("Time of an fsync", "99 of 100 are faster. Above the line: look at the volume's limits.",
+        graph("fsync latency", "p99. Above the line, check the volume's limits.",
               query(quantile(0.99, "esker_bookie_journal_fsync_seconds", "instance"), "{{instance}}"), unit="s", bad=0.1,
-              empty="Nobody writes"),
-        graph("Bytes stored by bookie", "Copies count: usually three times what producers write. A bookie at 0 takes no new segments.",
+              empty="No produce traffic"),
+        graph("Bytes stored by bookie", "Includes replicas: usually three times the produce rate. A bookie at 0 gets no segments.",
               query(rate("esker_bookie_add_bytes_total", "instance"), "{{instance}}"), unit="Bps"),
-        graph("Bytes read by bookie", "Consumers that keep up read from gateways' memory: much here are readers of history, or repair.",
+        graph("Bytes read by bookie", "Live consumers read from gateways' memory. High values indicate replays or repair.",
               query(rate("esker_bookie_read_bytes_total", "instance"), "{{instance}}"), unit="Bps"),
-        graph("Waits for the disk", "Bytes that came and are not written yet. If it stays up, the disk is slower than the producers.",
+        graph("Journal queue", "Bytes that are not written yet. If it stays high, the disk is slower than the producers.",
               query("sum by (instance) (esker_bookie_journal_queue_bytes{$nodes})", "{{instance}}"), unit="bytes"),
-        graph("Repair", "After a lost disk the others copy what it held; entries found damaged are fetched anew. Otherwise 0.",
+        graph("Repair", "Re-replication after a lost disk, and repair of damaged entries. Normally 0.",
               query(rate("esker_bookie_repaired_entries_total"), "entries fetched from other bookies"),
               query(rate("esker_bookie_scrub_damage_total"), "entries found damaged"), unit="cps"),
         row("Bucket"),
-        graph("Not in the bucket yet", "Goes up and down with what is written. Only up: `esker bucket check` says what the bucket refuses.",
+        graph("Offload backlog", "It varies with the produce rate. If it only rises, run `esker bucket check`.",
               query("sum(esker_gateway_offload_backlog_bytes{$nodes})", "closed segments"), unit="bytes"),
-        graph("Bytes to and from the bucket", "Much is read while consumers go through history, and by compaction.",
+        graph("Bytes to and from the bucket", "Replays and compaction cause most reads.",
               query(rate("esker_store_written_bytes_total"), "written"), query(rate("esker_store_read_bytes_total"), "read"),
               unit="Bps", empty=NO_BUCKET),
-        graph("Requests to the bucket", "Providers charge for them. Anything but `ok` that lasts is in gateways' logs, with the reason.",
+        graph("Requests to the bucket", "Providers charge for them. The gateways' logs explain outcomes other than `ok`.",
               query(rate("esker_store_requests_total", "outcome"), "{{outcome}}"), unit="reqps", empty=NO_BUCKET),
     ])
 

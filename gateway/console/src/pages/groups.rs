@@ -81,7 +81,7 @@ async fn measure(admin: &Admin, info: GroupInfo) -> Group {
 /// What Kafka's word for a group's state means.
 pub fn state(group: &GroupInfo) -> &str {
     match group.state.as_str() {
-        "Empty" => "nobody reads",
+        "Empty" => "no consumers",
         "Stable" => "reading",
         "Dead" => "gone",
         "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => "rebalancing",

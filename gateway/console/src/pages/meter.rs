@@ -47,7 +47,7 @@ fn lag(groups: &[GroupInfo]) -> Option<Figure> {
     let (seconds, records, name) = known.max()?;
     let value = format!("{}, {}", text::spoken(seconds), text::count(records, "record"));
     Some(Figure {
-        title: "Furthest behind",
+        title: "Highest lag",
         value,
         more: format!("group {name}"),
         to: format!("/group?name={}", text::link(name)),
@@ -55,7 +55,7 @@ fn lag(groups: &[GroupInfo]) -> Option<Figure> {
 }
 
 fn month(bill: &Bill) -> Figure {
-    let (title, sum) = ("A month like this", bill.sum());
+    let (title, sum) = ("Monthly estimate", bill.sum());
     let across = format!("{} across zones", text::bytes(sum.cross_zone_bytes));
     let (value, more) = match bill::total(bill, &sum) {
         Some(total) => (total, format!("with {across}")),

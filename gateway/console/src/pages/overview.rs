@@ -63,7 +63,7 @@ impl Picture {
         let flow = |pace: Option<u64>, word: String| Flow { width: cluster::width(pace), word };
         // Where bookies let go of as much as they take, the bucket shows that something comes.
         let come = come.filter(|pace| *pace > 0).or(to_bookies.max(to_bucket));
-        let (quiet, full) = ("at rest".to_owned(), "copies go".to_owned());
+        let (quiet, full) = ("idle".to_owned(), "replicating".to_owned());
         let topics = topics.iter().filter(|topic| !topic.internal);
         Self {
             gateways: cluster::gateways(status),
@@ -74,7 +74,7 @@ impl Picture {
             ownerless: status.ownerless,
             bookie_bytes: text::bytes(status.bookie_bytes),
             object_bytes: text::bytes(status.object_bytes),
-            come: flow(come, if come.is_some() { "records come".to_owned() } else { quiet.clone() }),
+            come: flow(come, if come.is_some() { "producing".to_owned() } else { quiet.clone() }),
             to_bookies: flow(come, to_bookies.map(grows).unwrap_or(if come.is_some() { full } else { quiet.clone() })),
             to_bucket: flow(to_bucket, to_bucket.map_or(quiet, grows)),
         }

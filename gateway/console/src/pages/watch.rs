@@ -91,8 +91,8 @@ impl Noted {
         let what = match value["event"].as_str()? {
             "login" => "logged in",
             "login-refused" => "failed to authenticate",
-            "refused" => "was refused",
-            "changed" => "changed rights",
+            "refused" => "was denied",
+            "changed" => "changed access",
             "operation" => "ran the operation",
             _ => "did something",
         };
