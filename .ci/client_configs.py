@@ -55,6 +55,7 @@ def token_endpoint(provider: Provider) -> str:
             self.rfile.read(int(self.headers["Content-Length"]))
             body = json.dumps({"access_token": provider.token("billing")}).encode()
             self.send_response(200)
+            self.send_header("Content-Type", "application/json")
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)

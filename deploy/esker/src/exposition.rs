@@ -59,7 +59,7 @@ struct Family<'a> {
 
 /// The metrics in order of first appearance, each with all its samples.
 fn families(encoded: &str) -> Vec<Family<'_>> {
-    let (mut families, mut indexes, mut current) = (Vec::<Family>::new(), HashMap::new(), 0);
+    let (mut families, mut indexes, mut current) = (Vec::<Family<'_>>::new(), HashMap::new(), 0);
     for line in encoded.lines() {
         let Some(header) = line.strip_prefix("# ") else {
             if let Some(family) = families.get_mut(current) {
