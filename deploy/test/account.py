@@ -40,6 +40,8 @@ class Instance:
     secret: str = field(default_factory=lambda: secrets.token_hex(20))
     token: str = field(default_factory=lambda: secrets.token_hex(30))
     state: str = "InService"
+    # Lifecycle hooks that wait for the instance.
+    hooks: set[str] = field(default_factory=set)
 
     def about(self) -> dict[str, str]:
         keys = {"AccessKeyId": self.key, "SecretAccessKey": self.secret, "Token": self.token, "Code": "Success"}
@@ -60,6 +62,7 @@ class Account:
         self.address, self.plug, self.command = address, plug, command
         self.instances: dict[str, Instance] = {}
         self.attached: dict[str, str] = {}
+        self.tags: dict[str, dict[str, str]] = {}
         self.parameters: dict[str, str] = {}
         self.objects: dict[str, bytes] = {}
         self.commands: dict[str, tuple[str, str]] = {}
@@ -87,8 +90,8 @@ class Account:
             if caller is None:
                 raise Refused("AuthFailure: nobody has this key")
             check_signature(caller, service, method, f"http://{self.address}{path}", headers, body)
-            answer = {"ec2": self.ec2, "ssm": self.ssm, "s3": self.s3}[service](caller, path, headers, body)
-            return 200, answer
+            services = {"ec2": self.ec2, "ssm": self.ssm, "s3": self.s3, "autoscaling": self.autoscaling}
+            return 200, services[service](caller, path, headers, body)
         except Refused as why:
             code, _, text = str(why).partition(": ")
             if service == "ssm":
@@ -100,8 +103,9 @@ class Account:
             return value if isinstance(value, list) else [value]
 
         for statement in caller.policy["Statement"]:
-            tests = statement.get("Condition", {}).get("StringEquals", {})
-            assert set(statement.get("Condition", {})) <= {"StringEquals"}, "this account knows no other condition"
+            conditions = statement.get("Condition", {})
+            assert set(conditions) <= {"StringEquals", "ForAllValues:StringEquals"}, "this account knows no other condition"
+            tests = {name: value for condition in conditions.values() for name, value in condition.items()}
             good = any(fnmatchcase(action, known) for known in listed(statement["Action"]))
             good = good and any(fnmatchcase(resource, known) for known in listed(statement["Resource"]))
             if good and statement["Effect"] == "Allow" and all(context.get(name) in listed(value) for name, value in tests.items()):
@@ -122,6 +126,15 @@ class Account:
                     raise Refused(f"VolumeInUse: {volume} is already attached to an instance")
                 self.attached[volume] = target.id
                 self.plug(target, volume)
+            elif action == "CreateTags":
+                volume, key = asked["ResourceId.1"], asked["Tag.1.Key"]
+                self.allow(caller, "ec2:CreateTags", f"{place}:volume/{volume}", **{"aws:TagKeys": key})
+                self.tags.setdefault(volume, {})[key] = asked["Tag.1.Value"]
+            elif action == "DescribeVolumes":
+                self.allow(caller, "ec2:DescribeVolumes", "*")
+                tags = self.tags.get(asked["VolumeId.1"], {})
+                items = "".join(f"<item><key>{key}</key><value>{value}</value></item>" for key, value in tags.items())
+                inside = f"<volumeSet><item><snapshotId/><tagSet>{items}</tagSet></item></volumeSet>"
             elif action == "AssignPrivateIpAddresses":
                 card, address = asked["NetworkInterfaceId"], asked["PrivateIpAddress.1"]
                 owner = next(instance for instance in self.instances.values() if card == f"eni-{instance.id}")
@@ -138,6 +151,16 @@ class Account:
             else:
                 raise Refused(f"InvalidAction: {action}")
         return f'<{action}Response xmlns="{SPACE}">{inside}</{action}Response>'.encode()
+
+    def autoscaling(self, caller: Instance, path: str, headers: dict[str, str], body: bytes) -> bytes:
+        asked = {name: value[0] for name, value in parse_qs(body.decode()).items()}
+        group = f"arn:aws:autoscaling:{REGION}:{ACCOUNT}:autoScalingGroup:id:autoScalingGroupName/{asked['AutoScalingGroupName']}"
+        self.allow(caller, f"autoscaling:{asked['Action']}", group)
+        hooks = self.instances[asked["InstanceId"]].hooks
+        if asked["LifecycleHookName"] not in hooks:
+            raise Refused("ValidationError: No active Lifecycle Action found with instance ID")
+        hooks.remove(asked["LifecycleHookName"])
+        return b"<CompleteLifecycleActionResponse/>"
 
     def ssm(self, caller: Instance, path: str, headers: dict[str, str], body: bytes) -> bytes:
         asked, action = json.loads(body), headers["x-amz-target"].removeprefix("AmazonSSM.")

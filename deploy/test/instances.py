@@ -3,7 +3,9 @@
 import hashlib
 import json
 import os
+import random
 import signal
+import struct
 import subprocess
 import time
 from collections.abc import Callable
@@ -11,11 +13,14 @@ from pathlib import Path
 from typing import Any
 
 from account import Account, Instance
-from hosts import Host
+from hosts import Host, until
 
 API, STORE = "127.0.0.1:5000", "127.0.0.1:9000"
 ZONE = "eu-central-1a"
 DISK_BYTES = 4 << 30
+NOISE_BYTES = 8 << 20
+# A first sector that passes for an Atari partition table, as random ones sometimes do.
+ATARI = struct.pack(">450xIB3sII46x", 1000, 1, b"GEM", 2, 100)
 PATIENCE = 120.0
 RECORDS = 20_000
 # Puts parameters into files.
@@ -47,7 +52,11 @@ class Cloud:
         if volume not in self.disks:
             image = self.folder / f"{volume}.disk"
             with image.open("wb") as file:
-                file.truncate(DISK_BYTES)
+                # A new encrypted volume reads as random bytes. Signatures are looked for at both ends.
+                noise = random.Random(volume)
+                file.write(ATARI + noise.randbytes(NOISE_BYTES))
+                file.seek(DISK_BYTES - NOISE_BYTES)
+                file.write(noise.randbytes(NOISE_BYTES))
             device = subprocess.run(["losetup", "--find", "--show", image], capture_output=True, text=True, check=True).stdout.strip()
             self.disks[volume] = device, os.open(device, os.O_RDONLY)
             subprocess.run(["losetup", "--detach", device], check=True)
@@ -66,6 +75,8 @@ class Cloud:
         self.launched += 1
         machine, metadata = self.rendered["machines"][name], f"127.0.1.{self.launched}:8000"
         instance = Instance(f"prod-{name}", ZONE, [address or f"127.0.2.{self.launched}"], machine["policy"], metadata)
+        if name == "gateway":
+            instance.hooks.add(self.rendered["launch_hook"])
         self.account.launch(instance)
         store = f"?region=eu-central-1&endpoint=http://{STORE}&path_style=true"
 
@@ -138,10 +149,32 @@ def born(cloud: Cloud, program: Path, nodes: dict[str, str], say: Callable[[str]
         assert "Valid" in told, f"{name}: {told}"
     certificates(cloud, program)
     cloud.until("administrator", "esker --version")
+    assert cloud.instances["gateway"].hooks, "the gateway completed its launch hook before it was ready"
     cloud.administrator(cloud.rendered["outputs"]["cluster_init"])
     cloud.until("administrator", "esker cluster check")
+    until("the gateway completes its launch hook", lambda: not cloud.instances["gateway"].hooks, PATIENCE)
     cloud.administrator(f"esker topic create orders --partitions 4 && seq {RECORDS} | esker produce orders")
     say("user data are valid; they made a cluster, each node with a disk, an address and certificates")
+
+
+def secured(cloud: Cloud) -> None:
+    cloud.administrator("echo secret | esker user set ann --admin true --new-password-file -")
+    told = cloud.administrator("cp /root/tls/ca.pem /tmp; ! esker topic list --ca /tmp/ca.pem")
+    assert "orders" not in told, told
+    kcat = ["kcat", "-L", "-m", "30", "-b", cloud.rendered["outputs"]["kafka_bootstrap_servers"], "-Xsecurity.protocol=SASL_SSL"]
+    kcat += [f"-Xssl.ca.location={cloud.folder}/mine/tls/ca.pem", "-Xsasl.mechanism=SCRAM-SHA-512", "-Xsasl.username=ann"]
+    done = subprocess.run([*kcat, "-Xsasl.password=secret"], capture_output=True, text=True)
+    assert "orders" in done.stdout, done.stderr
+
+
+def bucket_access(cloud: Cloud) -> None:
+    """The test's S3 server checks no permissions, so the administrator's policy is checked separately."""
+    for action, resource in (("ListBucket", ""), ("GetObject", "/esker/x"), ("PutObject", "/esker/x"), ("DeleteObject", "/esker/x")):
+        cloud.account.allow(cloud.instances["administrator"], f"s3:{action}", f"arn:aws:s3:::esker-history{resource}")
+    bucket = f"'{cloud.rendered['outputs']['bucket']}&endpoint=http://{STORE}&path_style=true'"
+    cloud.administrator(f"esker bucket check {bucket}")
+    cloud.until("administrator", f"esker recover --from {bucket} --dry-run")
+    assert cloud.shell("gateway", "ls -A /var/cache/esker/gateway"), "the gateway does not use its cache directory"
 
 
 def all_there(cloud: Cloud) -> None:
@@ -159,24 +192,18 @@ def replaced(cloud: Cloud, name: str, address: str | None) -> None:
     all_there(cloud)
 
 
-def foreign_disk(cloud: Cloud) -> None:
-    """One with a volume group, say: no file system, and no zeros either."""
-    device = cloud.disk("vol-foreign")
-    with open(device, "r+b", buffering=0) as disk:
-        disk.seek(512)
-        disk.write(b"LABELONE" + bytes(16) + b"LVM2 001")
-        os.fsync(disk)
-
-    def start() -> bytes:
-        with (cloud.folder / "vol-foreign.disk").open("rb") as image:
-            return image.read(8 << 20)
-
-    before = start()
-    cloud.plug(cloud.instances["bookie-1"], "vol-foreign")
-    attempt = "import runpy; runpy.run_path('/usr/local/sbin/esker-node')['mount']('vol-foreign', '/mnt')"
-    told = cloud.shell("bookie-1", f'python3 -c "{attempt}" 2>&1 || true')
-    assert "mount -t ext4" in told, told
-    assert start() == before, "a disk with data was written to"
+def used_disks(cloud: Cloud) -> None:
+    """Neither a volume with foreign content nor one whose file system is damaged is formatted."""
+    subprocess.run(["mkswap", "--quiet", cloud.disk("vol-foreign")], check=True)
+    cloud.account.tags["vol-damaged"] = cloud.account.tags["vol-bookie-1"]
+    for volume, reason in (("vol-foreign", "signature of swap"), ("vol-damaged", "e2fsck")):
+        cloud.plug(cloud.instances["bookie-1"], volume)
+        with open(cloud.disk(volume), "rb", buffering=0) as disk:
+            before = os.pread(disk.fileno(), NOISE_BYTES, 0)
+            attempt = f"import runpy; runpy.run_path('/usr/local/sbin/esker-node')['mount']('{volume}', '/mnt')"
+            told = cloud.shell("bookie-1", f'python3 -c "{attempt}" 2>&1 || true')
+            assert reason in told.splitlines()[-1], told
+            assert os.pread(disk.fileno(), NOISE_BYTES, 0) == before, f"{volume} was written to"
 
 
 def rebooted(cloud: Cloud, name: str) -> None:
@@ -190,7 +217,7 @@ def rebooted(cloud: Cloud, name: str) -> None:
 def lost_disk(cloud: Cloud, address: str) -> None:
     """An empty one takes its place, and serves when that is meant."""
     (cloud.folder / "vol-bookie-2.disk").unlink()
-    del cloud.disks["vol-bookie-2"]
+    del cloud.disks["vol-bookie-2"], cloud.account.tags["vol-bookie-2"]
     cloud.lose("bookie-2")
     cloud.launch("bookie-2", address)
     cloud.hosts["bookie-2"].wait()
@@ -203,8 +230,11 @@ def lost_disk(cloud: Cloud, address: str) -> None:
 
 def told_to_go(cloud: Cloud) -> None:
     """The group's lifecycle hook gives the gateway time."""
-    cloud.instances["gateway"].state = "Terminated"
-    cloud.until("gateway", "! systemctl is-active esker@gateway")
+    gateway = cloud.instances["gateway"]
+    gateway.hooks.add(cloud.rendered["termination_hook"])
+    gateway.state = "Terminated"
+    until("the gateway completes its termination hook", lambda: not gateway.hooks, PATIENCE)
+    cloud.shell("gateway", "! systemctl is-active esker@gateway")
     log = cloud.shell("gateway", "systemctl show --property=Result,ExecMainStatus esker@gateway")
     assert "Result=success" in log and "ExecMainStatus=0" in log, log
 
@@ -233,12 +263,22 @@ def play(
         born(cloud, program, nodes, say)
         replaced(cloud, "bookie-1", nodes["bookie-1"])
         say(f"a new instance took bookie-1's place and disk; all {RECORDS} records are there")
+        secured(cloud)
+        bucket_access(cloud)
+        say("clients need TLS and a password; the administrator checks the bucket and plans a restore from it")
+        used_disks(cloud)
+        say("volumes with foreign or damaged content were not formatted")
+        told_to_go(cloud)
+        # In an instance refresh the replacement starts while the old instance still holds its address.
+        cloud.instances["old gateway"], cloud.hosts["old gateway"] = cloud.instances["gateway"], cloud.hosts["gateway"]
+        cloud.launch("gateway")
+        cloud.hosts["gateway"].wait()
+        until("the new gateway is ready", lambda: not cloud.instances["gateway"].hooks, PATIENCE)
+        cloud.lose("old gateway")
+        all_there(cloud)
+        cloud.until("administrator", "esker node forget gateway-1")
+        say("a gateway shut down gracefully; clients find its replacement at another address")
         if newer is not None:
-            foreign_disk(cloud)
-            say("a disk with foreign data was left alone")
-            told_to_go(cloud)
-            replaced(cloud, "gateway", None)
-            say("a gateway that was told to go ended in order, and a new one has its address")
             replaced(cloud, "metadata-1", nodes["metadata-1"])
             say("a new instance took the place of the only metadata node, with its disk")
             rebooted(cloud, "bookie-3")

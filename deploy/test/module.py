@@ -25,8 +25,10 @@ run "rendered" {{
     name     = "prod"
     package  = {{ file = "{package}" }}
     vpc_cidr = "127.0.0.0/16"
+    login    = ["scram-sha-512"]
+    kafka_tls = true
     metadata = {{ nodes = 1 }}
-    gateways = {{ min = 1, max = 2 }}
+    gateways = {{ min = 1, max = 4 }}
     settings = {{ ESKER_GATEWAY__TAIL_CACHE = "64MiB" }}
   }}
 }}
@@ -98,6 +100,10 @@ class Terraform:
                 machine["user_data"] = base64.b64decode(values["user_data"]).decode()
             elif kind == "aws_iam_role_policy":
                 machine["policy"] = json.loads(values["policy"])
+            elif kind == "aws_autoscaling_lifecycle_hook":
+                found["launch_hook"] = values["name"]
+            elif resource["address"] == "aws_autoscaling_group.gateways":
+                found["termination_hook"] = values["initial_lifecycle_hook"][0]["name"]
             elif resource["address"] == "aws_ssm_parameter.release":
                 found["release"] = json.loads(values["value"])
         return found

@@ -19,6 +19,8 @@ locals {
   ]
   set_aside = [for subnet in local.subnets : cidrsubnet(subnet.cidr, 28 - tonumber(split("/", subnet.cidr)[1]), 1)]
 
+  gateway_group = "${var.name}-gateway"
+
   machines = merge(
     { for name, node in local.nodes : name => { role = node.role, certificate = name, volume = aws_ebs_volume.node[name].id } },
     { gateway = { role = "gateway", certificate = "gateway-*", volume = null } },
@@ -40,6 +42,7 @@ locals {
       volume      = machine.volume
       parameters  = local.parameters
       dns_suffix  = data.aws_partition.here.dns_suffix
+      group       = local.gateway_group
       slots       = machine.role == "gateway" ? local.slots : []
     })
     node_name = name
@@ -48,6 +51,9 @@ locals {
     voters    = jsonencode(local.voters)
     objects   = "s3://${aws_s3_bucket.history.id}/esker?region=${local.region}"
     server    = local.server
+    login     = jsonencode(var.login)
+    kafka_tls = var.kafka_tls
+    cache_gib = var.gateways.cache_gib
   }) }
 }
 
@@ -61,6 +67,11 @@ resource "aws_ebs_volume" "node" {
   throughput        = each.value.role == "bookie" ? var.bookies.throughput : 125
   final_snapshot    = var.final_snapshots
   tags              = merge(var.tags, { Name = "${var.name}-${each.key}", esker = var.name })
+
+  # esker-node sets this tag, and never formats a volume that has it.
+  lifecycle {
+    ignore_changes = [tags["esker:formatted"], tags_all["esker:formatted"]]
+  }
 }
 
 resource "aws_network_interface" "node" {
@@ -115,7 +126,7 @@ resource "aws_launch_template" "machine" {
 
     ebs {
       volume_type           = "gp3"
-      volume_size           = 16
+      volume_size           = 16 + (each.key == "gateway" ? var.gateways.cache_gib : 0)
       encrypted             = "true"
       delete_on_termination = "true"
     }
@@ -162,7 +173,7 @@ resource "aws_autoscaling_group" "node" {
 }
 
 resource "aws_autoscaling_group" "gateways" {
-  name                      = "${var.name}-gateway"
+  name                      = local.gateway_group
   vpc_zone_identifier       = local.subnets[*].id
   min_size                  = var.gateways.min
   max_size                  = var.gateways.max
@@ -191,6 +202,16 @@ resource "aws_autoscaling_group" "gateways" {
     heartbeat_timeout    = 90
     default_result       = "CONTINUE"
   }
+}
+
+# A new gateway is in service, and an instance refresh moves on, only when the gateway is ready. The timeout continues instead of
+# abandoning the instance: before `esker cluster init`, and while the metadata quorum is down, no gateway can become ready.
+resource "aws_autoscaling_lifecycle_hook" "gateway_ready" {
+  name                   = "ready"
+  autoscaling_group_name = aws_autoscaling_group.gateways.name
+  lifecycle_transition   = "autoscaling:EC2_INSTANCE_LAUNCHING"
+  heartbeat_timeout      = 900
+  default_result         = "CONTINUE"
 }
 
 resource "aws_autoscaling_policy" "gateways" {

@@ -81,9 +81,9 @@ resource "aws_vpc_endpoint" "s3" {
   tags              = merge(var.tags, { Name = "${var.name}-s3" })
 }
 
-# For volumes and addresses, for certificates, and for sessions without SSH.
+# For lifecycle hooks, for volumes and addresses, for certificates, and for sessions without SSH.
 resource "aws_vpc_endpoint" "api" {
-  for_each            = local.own ? toset(["ec2", "ssm", "ssmmessages"]) : toset([])
+  for_each            = local.own ? toset(["autoscaling", "ec2", "ssm", "ssmmessages"]) : toset([])
   vpc_id              = local.vpc.id
   service_name        = "com.amazonaws.${local.region}.${each.key}"
   vpc_endpoint_type   = "Interface"

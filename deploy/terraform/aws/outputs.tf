@@ -1,6 +1,6 @@
 locals {
-  # Those that are taken first, at least one in each zone.
-  server = join(",", [for slot in slice(local.slots, 0, min(length(local.slots), max(var.gateways.min, length(local.subnets)))) : "${slot.address}:4433"])
+  # All addresses: after an instance refresh or a scale-in, any of them can be the only ones in use.
+  server = join(",", [for slot in local.slots : "${slot.address}:4433"])
   # Names of certificates, with the addresses by which clients reach their owner.
   certificates = merge(
     { admin = { role = "admin", san = "localhost" } },

@@ -27,6 +27,26 @@ locals {
       Resource  = ["${local.arn}:ec2:${local.of_account}:instance/*"]
       Condition = { StringEquals = { "ec2:ResourceTag/Name" = "${var.name}-${name}" } }
     } },
+    { of = local.stores, may = {
+      Sid       = "MarkItsVolume"
+      Effect    = "Allow"
+      Action    = ["ec2:CreateTags"]
+      Resource  = ["${local.arn}:ec2:${local.of_account}:volume/${coalesce(machine.volume, "none")}"]
+      Condition = { "ForAllValues:StringEquals" = { "aws:TagKeys" = ["esker:formatted"] } }
+    } },
+    # This action cannot be limited to a resource.
+    { of = local.stores, may = {
+      Sid      = "ReadVolumeTags"
+      Effect   = "Allow"
+      Action   = ["ec2:DescribeVolumes"]
+      Resource = ["*"]
+    } },
+    { of = ["gateway"], may = {
+      Sid      = "LifecycleHooks"
+      Effect   = "Allow"
+      Action   = ["autoscaling:CompleteLifecycleAction"]
+      Resource = ["${local.arn}:autoscaling:${local.of_account}:autoScalingGroup:*:autoScalingGroupName/${local.gateway_group}"]
+    } },
     { of = ["gateway"], may = {
       Sid       = "ItsAddress"
       Effect    = "Allow"
@@ -34,14 +54,15 @@ locals {
       Resource  = ["${local.arn}:ec2:${local.of_account}:network-interface/*"]
       Condition = { StringEquals = { "ec2:ResourceTag/Name" = "${var.name}-${name}" } }
     } },
-    { of = ["gateway", "metadata"], may = {
+    # The administrator runs `esker recover` and `esker bucket check`, which also write.
+    { of = ["gateway", "metadata", "administrator"], may = {
       Sid      = "History"
       Effect   = "Allow"
       Action   = ["s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload"]
       Resource = ["${aws_s3_bucket.history.arn}/esker/*"]
     } },
     # Without it S3 says "denied" of an object that is not there.
-    { of = ["gateway", "metadata"], may = {
+    { of = ["gateway", "metadata", "administrator"], may = {
       Sid      = "ListHistory"
       Effect   = "Allow"
       Action   = ["s3:ListBucket"]

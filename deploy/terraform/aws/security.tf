@@ -15,9 +15,11 @@ locals {
   ]...)
 
   doors = { quic = { protocol = "udp", port = 4433 }, kafka = { protocol = "tcp", port = 9092 } }
+  # Keys must be known at plan time. The CIDR of a VPC that is created in the same apply is not.
+  client_cidrs = length(var.client_cidrs) > 0 ? { for cidr in var.client_cidrs : cidr => cidr } : { (local.own ? var.vpc_cidr : "vpc") = local.vpc.cidr }
   clients = merge([
     for door, at in local.doors : {
-      for cidr in(length(var.client_cidrs) > 0 ? var.client_cidrs : [local.vpc.cidr]) : "${door}-from-${cidr}" => merge(at, { cidr = cidr })
+      for key, cidr in local.client_cidrs : "${door}-from-${key}" => merge(at, { cidr = cidr })
     }
   ]...)
   monitoring = merge([
@@ -57,6 +59,16 @@ resource "aws_vpc_security_group_ingress_rule" "clients" {
   ip_protocol       = each.value.protocol
   from_port         = each.value.port
   to_port           = each.value.port
+}
+
+resource "aws_vpc_security_group_ingress_rule" "administrator" {
+  for_each                     = { for name, listener in local.doors : name => listener if var.administrator }
+  security_group_id            = aws_security_group.node["gateway"].id
+  referenced_security_group_id = aws_security_group.node["administrator"].id
+  description                  = "Administrator"
+  ip_protocol                  = each.value.protocol
+  from_port                    = each.value.port
+  to_port                      = each.value.port
 }
 
 resource "aws_vpc_security_group_ingress_rule" "monitoring" {

@@ -43,7 +43,7 @@ variable "architecture" {
 }
 
 variable "network" {
-  description = "Private subnets to use, each in a zone of its own, from which the APIs of EC2 and SSM can be reached. Null: a new VPC without a way to the internet."
+  description = "Private subnets to use, each in a zone of its own, from which the APIs of EC2, EC2 Auto Scaling and SSM can be reached. Null: a new VPC without a way to the internet."
   type = object({
     vpc_id          = string
     subnet_ids      = list(string)
@@ -131,11 +131,12 @@ variable "bookies" {
 }
 
 variable "gateways" {
-  description = "Brokers: between `min` and `max` of them run, so that they use `cpu_percent` of their processors."
+  description = "Brokers: between `min` and `max` of them run, so that they use `cpu_percent` of their processors. `cache_gib` is the SSD cache of each, on its root volume; 0 turns it off."
   type = object({
     min           = optional(number, 3)
     max           = optional(number, 6)
     cpu_percent   = optional(number, 50)
+    cache_gib     = optional(number, 32)
     instance_type = optional(string)
   })
   default = {}
@@ -148,6 +149,31 @@ variable "gateways" {
     condition     = var.gateways.cpu_percent >= 10 && var.gateways.cpu_percent <= 90
     error_message = "gateways.cpu_percent: 10 to 90."
   }
+  validation {
+    condition     = var.gateways.cache_gib >= 0 && floor(var.gateways.cache_gib) == var.gateways.cache_gib
+    error_message = "gateways.cache_gib: a whole number, 0 or more."
+  }
+}
+
+variable "login" {
+  description = "SASL mechanisms of the Kafka and native listeners, such as [\"scram-sha-512\"]. They also turn ACLs on. Empty: any client that can connect has full access."
+  type        = list(string)
+  default     = []
+
+  validation {
+    condition     = alltrue([for mechanism in var.login : contains(["scram-sha-256", "scram-sha-512", "oauthbearer"], mechanism)])
+    error_message = "login: scram-sha-256, scram-sha-512 or oauthbearer."
+  }
+  validation {
+    condition     = var.kafka_tls || !contains(var.login, "oauthbearer")
+    error_message = "login: oauthbearer requires kafka_tls = true."
+  }
+}
+
+variable "kafka_tls" {
+  description = "TLS on the Kafka listener, with the gateway's certificate. The native listener always uses TLS."
+  type        = bool
+  default     = false
 }
 
 variable "administrator" {
@@ -157,7 +183,7 @@ variable "administrator" {
 }
 
 variable "settings" {
-  description = "Settings of nodes beside the module's own, by variable: { ESKER_GATEWAY__TAIL_CACHE = \"2GiB\" }. They come into force as nodes restart."
+  description = "Settings of nodes beside the module's own, by variable: { ESKER_GATEWAY__TAIL_CACHE = \"2GiB\" }. Write a list with single quotes: \"['a', 'b']\". Settings take effect when nodes restart."
   type        = map(string)
   default     = {}
 

@@ -36,8 +36,8 @@ run "defaults" {
     error_message = "no public addresses"
   }
   assert {
-    condition     = output.esker_server == "10.42.0.16:4433,10.42.16.16:4433,10.42.32.16:4433"
-    error_message = "the first gateway of each zone: ${output.esker_server}"
+    condition     = startswith(output.esker_server, "10.42.0.16:4433,10.42.16.16:4433,10.42.32.16:4433,") && length(split(",", output.esker_server)) == 9
+    error_message = "all gateway addresses, the first of each zone first: ${output.esker_server}"
   }
   assert {
     condition     = length(local.slots) == 9
@@ -54,6 +54,38 @@ run "defaults" {
   assert {
     condition     = !strcontains(aws_iam_role_policy.node["bookie-1"].policy, "/esker/*") && strcontains(aws_iam_role_policy.node["gateway"].policy, "/esker/*")
     error_message = "bookies have nothing to do with history"
+  }
+  assert {
+    condition     = strcontains(local.user_data["gateway"], "kafka.login = []") && !strcontains(local.user_data["gateway"], "kafka.cert")
+    error_message = "authentication and Kafka TLS are off unless they are requested"
+  }
+  assert {
+    condition     = contains(keys(aws_vpc_security_group_ingress_rule.clients), "quic-from-10.42.0.0/16")
+    error_message = "client rules keep their addresses in the state"
+  }
+}
+
+run "client_cidrs_do_not_lock_out_the_administrator" {
+  command = apply
+
+  variables {
+    client_cidrs = ["192.168.0.0/16"]
+    gateways     = { max = 16 }
+    login        = ["scram-sha-256", "scram-sha-512"]
+    kafka_tls    = true
+  }
+
+  assert {
+    condition     = toset([for rule in aws_vpc_security_group_ingress_rule.administrator : "${rule.ip_protocol}/${rule.from_port}"]) == toset(["udp/4433", "tcp/9092"])
+    error_message = "the administrator's instance reaches both client listeners"
+  }
+}
+
+run "in_a_vpc_of_the_same_apply" {
+  command = plan
+
+  module {
+    source = "./tests/same-apply"
   }
 }
 
@@ -93,11 +125,13 @@ run "mistakes_are_named" {
     metadata     = { nodes = 2 }
     bookies      = { nodes = 2 }
     gateways     = { min = 4, max = 3 }
+    login        = ["oauthbearer"]
     settings     = { TAIL_CACHE = "2GiB" }
   }
 
   expect_failures = [
     var.name, var.package, var.architecture, var.vpc_cidr, var.client_cidrs, var.metadata, var.bookies, var.gateways, var.settings,
+    var.login,
   ]
 }
 

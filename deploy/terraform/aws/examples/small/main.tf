@@ -8,6 +8,10 @@ module "esker" {
   source  = "../.."
   name    = "prod"
   package = { file = var.package }
+
+  # TLS, SCRAM authentication and ACLs for all clients.
+  login     = ["scram-sha-512"]
+  kafka_tls = true
 }
 
 variable "package" {
@@ -28,4 +32,12 @@ output "cluster_init" {
 
 output "esker_server" {
   value = module.esker.esker_server
+}
+
+output "kafka_bootstrap_servers" {
+  value = module.esker.kafka_bootstrap_servers
+}
+
+output "bucket" {
+  value = module.esker.bucket
 }
