@@ -25,15 +25,18 @@ def instructions() -> dict[str, list[str]]:
     return found
 
 
-def image(package: Path, folder: Path, debian: Path) -> None:
+def image(packages: list[Path], version: str, folder: Path, debian: Path) -> None:
     recipe = instructions()
     work = folder / "image-builder"
     copy(debian, work)
-    shutil.copy(package, work / "tmp")
+    for package in packages:
+        shutil.copy(package, work / "tmp")
     # The clean root has what the first command would fetch.
     assert "ca-certificates" in recipe["RUN"][0] and (work / "etc/ssl/certs/ca-certificates.crt").is_file()
-    for command in recipe["RUN"][1:]:
-        subprocess.run(["chroot", work, "sh", "-c", command], check=True)
+    command, = recipe["RUN"][1:]
+    ambiguous = subprocess.run(["chroot", work, "env", *recipe["ARG"], "sh", "-c", command], stderr=subprocess.PIPE, text=True)
+    assert ambiguous.returncode != 0 and "--build-arg VERSION" in ambiguous.stderr, ambiguous.stderr
+    subprocess.run(["chroot", work, "env", f"VERSION={version}", "sh", "-c", command], check=True)
     root, user, program = work / "image", recipe["USER"][0], json.loads(recipe["ENTRYPOINT"][0])
     inside = ["chroot", f"--userspec={user}", str(root), *program]
     doors = [f"--quic={ADDRESS}:4433", f"--kafka={ADDRESS}:9092", f"--http={ADDRESS}:8080"]
