@@ -1,84 +1,141 @@
-"""Kubernetes' own API server and controllers, without machines: they take the chart, and make its pods."""
+"""A Kubernetes control plane with kube-proxy and CoreDNS, all from conda-forge, in the calling process's network namespace."""
 
 import json
 import os
+import ssl
 import subprocess
+import urllib.request
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import chart
 import pods
-from controllers import until
+from chart import Object
+from hosts import until
 
-PACKAGES = ("kubernetes-server", "kubernetes-client", "etcd")
+PACKAGES = ("kubernetes-server", "kubernetes-client", "etcd", "coredns")
 STORE = "http://127.0.0.1:2379"
-PORT = 6443
+SERVER = "https://127.0.0.1:6443"
 TOKEN = "administrator"
-CONFIG = {
-    "apiVersion": "v1", "kind": "Config", "current-context": "here",
-    "clusters": [{"name": "here", "cluster": {"server": f"https://127.0.0.1:{PORT}", "insecure-skip-tls-verify": True}}],
-    "users": [{"name": "admin", "user": {"token": TOKEN}}],
-    "contexts": [{"name": "here", "context": {"cluster": "here", "user": "admin"}}],
-}
+NAMESPACE = "/api/v1/namespaces/default"
+CONTROLLERS = "statefulset,deployment,replicaset,job,endpointslice,serviceaccount,garbagecollector,persistentvolume-binder,pvc-protection"
+VOLUMES = 10
+COREFILE = """cluster.local {{
+    bind {address}
+    kubernetes {{
+        kubeconfig {config} here
+        ttl {seconds}
+    }}
+    hosts {pinned} {{
+        ttl 1
+        reload 200ms
+        fallthrough
+    }}
+    cache {seconds} {{
+        success 1024 {seconds} 1
+        denial 1024 {seconds} 1
+    }}
+}}
+"""
 
 
-class ApiServer:
-    def __init__(self, programs: list[Path], folder: Path) -> None:
-        self.folder = folder
+class Kubernetes:
+    """Everything but the kubelet. CoreDNS caches answers for `dns_seconds`, and prefers those in the hosts file `pinned`."""
+
+    def __init__(self, programs: Path, folder: Path, dns_seconds: int) -> None:
+        self.programs, self.folder, self.config = programs, folder, folder / "config"
+        self.running: list[subprocess.Popen[bytes]] = []
         folder.mkdir()
-        path = ":".join(str(program.parent) for program in programs)
-        self.environment = {**os.environ, "PATH": f"{path}:{os.environ['PATH']}", "KUBECONFIG": f"{folder}/config"}
-        (folder / "config").write_text(json.dumps(CONFIG))
+        authority = folder / "apiserver.crt"
+        self.config.write_text(json.dumps({
+            "apiVersion": "v1", "kind": "Config", "current-context": "here",
+            "clusters": [{"name": "here", "cluster": {"server": SERVER, "certificate-authority": str(authority)}}],
+            "users": [{"name": "admin", "user": {"token": TOKEN}}],
+            "contexts": [{"name": "here", "context": {"cluster": "here", "user": "admin"}}],
+        }))
+        self.config.chmod(0o600)
         (folder / "tokens").write_text(f"{TOKEN},admin,1,system:masters\n")
-        pods.run("openssl", "genrsa", "-out", folder / "key", "2048")
-        doors = [f"--listen-client-urls={STORE}", f"--advertise-client-urls={STORE}"]
-        self.running = [self.start("etcd", f"--data-dir={folder}/etcd", *doors)]
-        self.running.append(self.start(
-            "kube-apiserver", f"--etcd-servers={STORE}", "--bind-address=127.0.0.1", f"--secure-port={PORT}",
-            f"--advertise-address={pods.PREFIX}1", f"--cert-dir={folder}", "--service-cluster-ip-range=10.96.0.0/16",
-            "--service-account-issuer=https://kubernetes", f"--service-account-key-file={folder}/key",
-            f"--service-account-signing-key-file={folder}/key", f"--token-auth-file={folder}/tokens", "--authorization-mode=RBAC",
-        ))
-        until("the API server is ready", lambda: self.run("kubectl", "get", "--raw", "/readyz").returncode == 0)
-        self.running.append(self.start(
-            "kube-controller-manager", f"--kubeconfig={folder}/config", f"--service-account-private-key-file={folder}/key",
-            "--leader-elect=false",
-        ))
+        self.pinned = folder / "pinned"
+        self.pinned.touch()
+        (folder / "Corefile").write_text(COREFILE.format(address=pods.ROUTER, config=self.config, pinned=self.pinned, seconds=dns_seconds))
+        pods.run("openssl", "ecparam", "-genkey", "-noout", "-name", "prime256v1", "-out", folder / "key")
+        self.start("etcd", f"--data-dir={folder}/etcd", f"--listen-client-urls={STORE}", f"--advertise-client-urls={STORE}")
+        self.start(
+            "kube-apiserver", f"--etcd-servers={STORE}", "--bind-address=127.0.0.1", f"--advertise-address={pods.ROUTER}",
+            f"--cert-dir={folder}", "--service-cluster-ip-range=10.96.0.0/16", "--service-account-issuer=https://kubernetes",
+            f"--service-account-key-file={folder}/key", f"--service-account-signing-key-file={folder}/key",
+            f"--token-auth-file={folder}/tokens", "--disable-admission-plugins=TaintNodesByCondition",
+        )
+        until("the API server has its certificate", (folder / "apiserver.key").exists)
+        self.trust = ssl.create_default_context(cafile=authority)
+        self.trust.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        until("the API server is ready", self.is_ready)
+        self.call("PATCH", NAMESPACE, {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
+        self.add_storage()
+        self.nodes = 0
+        self.add_node()
+        client = [f"--kubeconfig={self.config}", "--leader-elect=false", "--secure-port=0"]
+        self.start("kube-controller-manager", *client, f"--controllers={CONTROLLERS}")
+        self.start("kube-scheduler", *client)
+        # The zeros keep kube-proxy from changing conntrack settings, some of which apply to the whole machine.
+        unchanged = [f"--conntrack-{name}=0" for name in ("max-per-core", "tcp-timeout-established", "tcp-timeout-close-wait")]
+        self.start("kube-proxy", client[0], "--proxy-mode=nftables", "--hostname-override=node-0.nodes.test", *unchanged)
+        self.start("coredns", f"-conf={folder}/Corefile")
 
-    def start(self, *command: str) -> subprocess.Popen[bytes]:
-        with (self.folder / f"{command[0]}.log").open("w") as log:
-            return subprocess.Popen(command, env=self.environment, stdout=log, stderr=log)
+    def start(self, program: str, *options: str) -> None:
+        with (self.folder / f"{program}.log").open("w") as log:
+            environment = {"PATH": os.environ["PATH"], "GOGC": "400"}
+            self.running.append(subprocess.Popen([self.programs / program, *options], env=environment, stdout=log, stderr=log))
 
-    def run(self, *command: str, text: str = "") -> subprocess.CompletedProcess[str]:
-        return subprocess.run(command, env=self.environment, input=text, capture_output=True, text=True)
+    def check_running(self) -> None:
+        for process in self.running:
+            name = Path(str(process.args[0])).name  # type: ignore[index]
+            assert process.poll() is None, f"{name} exited: {(self.folder / f'{name}.log').read_text()[-2000:]}"
 
-    def does(self, *command: str, text: str = "") -> str:
-        done = self.run(*command, text=text)
-        assert done.returncode == 0, f"{command}: {done.stderr}"
-        return done.stdout
+    def is_ready(self) -> bool:
+        self.check_running()
+        try:
+            return bool(self.open("GET", "/readyz").read() == b"ok" and self.call("GET", NAMESPACE))
+        except OSError:
+            return False
 
-    def names(self) -> set[str]:
-        """Pods of sets, whose names last."""
-        found: dict[str, Any] = json.loads(self.does("kubectl", "get", "pods", "--output=json"))
-        return {pod["metadata"]["name"] for pod in found["items"] if pod["metadata"]["ownerReferences"][0]["kind"] == "StatefulSet"}
+    def open(self, method: str, path: str, body: Object | None = None) -> Any:
+        kind = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": kind}
+        request = urllib.request.Request(SERVER + path, body and json.dumps(body).encode() or None, headers, method=method)
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.trust))
+        return opener.open(request)
 
-    def stop(self) -> None:
-        for process in reversed(self.running):
-            process.terminate()
-            process.wait()
+    def call(self, method: str, path: str, body: Object | None = None) -> Object:
+        with self.open(method, path, body) as response:
+            found: Object = json.load(response)
+            return found
 
+    def items(self, kind: str) -> list[Object]:
+        api = "/apis/apps/v1/namespaces/default" if kind == "statefulsets" else NAMESPACE
+        return list(self.call("GET", f"{api}/{kind}")["items"])
 
-def takes(server: ApiServer, definitions: list[Path], settings: list[str]) -> None:
-    """Installs the chart, upgrades it, and removes it."""
-    for file in definitions:
-        # They are templates of another chart, whose labels do not matter.
-        plain = "".join(line for line in file.read_text().splitlines(keepends=True) if "{{" not in line)
-        server.does("kubectl", "apply", "--server-side", "--filename=-", text=plain)
-    server.does("helm", "install", "esker", str(chart.CHART), *settings)
-    wanted = {f"esker-{role}-{number}" for role, count in (("metadata", 3), ("bookie", 3), ("gateway", 2)) for number in range(count)}
-    until("all pods are made at once", lambda: server.names() == wanted)
-    server.does("helm", "upgrade", "esker", str(chart.CHART), "--reuse-values", "--set=gateway.replicas=3", "--set=image.tag=next")
-    until("one more gateway is made", lambda: server.names() == wanted | {"esker-gateway-2"})
-    server.does("helm", "uninstall", "esker")
-    disks = server.does("kubectl", "get", "pvc", "--output=name").split()
-    assert len(disks) == 6, f"disks went with the chart: only {disks} are left"
+    def watch(self, kind: str) -> Iterator[Object]:
+        """Every object of this kind, and again whenever it changes."""
+        while True:
+            for line in self.open("GET", f"{NAMESPACE}/{kind}?watch=1"):
+                event = json.loads(line)
+                if event["type"] in ("ADDED", "MODIFIED"):
+                    yield event["object"]
+
+    def add_node(self) -> None:
+        """Each node has its own zone. The name has dots, as on EKS."""
+        name = f"node-{self.nodes}.nodes.test"
+        labels = {"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": f"zone-{self.nodes}"}
+        status = {
+            "capacity": {"cpu": "16", "memory": "64Gi", "pods": "110"}, "conditions": [{"type": "Ready", "status": "True"}],
+            "addresses": [{"type": "InternalIP", "address": pods.ROUTER}],
+        }
+        self.call("POST", "/api/v1/nodes", {"metadata": {"name": name, "labels": labels}, "status": status})
+        self.nodes += 1
+
+    def add_storage(self) -> None:
+        """Volumes that are bound once, like those of a provisioner."""
+        for number in range(VOLUMES):
+            spec = {"capacity": {"storage": "1Ti"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": f"{self.folder}/disk-{number}"}}
+            self.call("POST", "/api/v1/persistentvolumes", {"metadata": {"name": f"disk-{number}"}, "spec": spec})

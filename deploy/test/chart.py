@@ -20,7 +20,7 @@ OLDEST = "1.28"
 OTHERS = {"cert-manager.io": ("github.com/cert-manager/cert-manager@v1.18.2", "deploy/crds/crd-{}.yaml")}
 # Their definitions are in no module that can be had.
 UNKNOWN = "monitoring.coreos.com"
-PACKAGES = ("kubernetes-validate==1.*", "PyYAML==6.*", "jsonschema==4.*")
+PACKAGES = ("kubernetes-validate==1.*", "PyYAML==6.*", "jsonschema==4.*", "confluent-kafka==2.*")
 
 
 def inside(environment: Path) -> None:
@@ -28,12 +28,13 @@ def inside(environment: Path) -> None:
     python = environment / "bin/python"
     if Path(sys.prefix) == environment:
         return
-    if not (environment / "ready").exists():
+    ready = environment / "ready"
+    if not ready.exists() or ready.read_text() != " ".join(PACKAGES):
         pip: list[str | Path] = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *PACKAGES]
         made = subprocess.run([sys.executable, "-m", "venv", environment]).returncode == 0
         if not made or subprocess.run(pip).returncode != 0:
-            hosts.skip("can't install Kubernetes' schemas with pip")
-        (environment / "ready").touch()
+            hosts.skip("can't install Kubernetes' schemas and librdkafka with pip")
+        ready.write_text(" ".join(PACKAGES))
     os.execv(python, [str(python), "-B", *sys.argv])
 
 

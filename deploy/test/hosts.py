@@ -30,6 +30,13 @@ def skip(why: str) -> NoReturn:
     sys.exit(0)
 
 
+def until(what: str, is_true: Callable[[], bool], seconds: float = 300, pause: float = 0.1) -> None:
+    deadline = time.monotonic() + seconds
+    while not is_true():
+        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
+        time.sleep(pause)
+
+
 def tools(wanted: dict[str, str] = TOOLS) -> None:
     """What a test needs of the machine, installed if it can be: programs, with their packages."""
     if os.geteuid() != 0:

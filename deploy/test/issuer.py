@@ -4,8 +4,6 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from kubelet import Store
-
 CONFIG = """[req]
 distinguished_name = subject
 x509_extensions = extensions
@@ -16,8 +14,9 @@ keyUsage = critical,{usage}
 {more}"""
 
 
-def issue(objects: list[dict[str, Any]], store: Store, folder: Path) -> None:
-    """Authorities first: they sign the others."""
+def issue(objects: list[dict[str, Any]], folder: Path) -> dict[str, dict[str, str]]:
+    """Returns the Secrets by name. CAs are issued first, because they sign the others."""
+    secrets = {}
     wanted = [made["spec"] for made in objects if made["kind"] == "Certificate"]
     issuers = {made["metadata"]["name"]: made["spec"] for made in objects if made["kind"] == "Issuer"}
     for spec in sorted(wanted, key=lambda spec: not spec.get("isCA", False)):
@@ -44,4 +43,5 @@ def issue(objects: list[dict[str, Any]], store: Store, folder: Path) -> None:
         )
         signer = folder / issuer["ca"]["secretName"] if "ca" in issuer else made
         files = {"tls.crt": f"{made}.crt", "tls.key": f"{made}.key", "ca.crt": f"{signer}.crt"}
-        store.put("secret", name, {key: Path(path).read_text() for key, path in files.items()})
+        secrets[name] = {key: Path(path).read_text() for key, path in files.items()}
+    return secrets

@@ -1,9 +1,9 @@
-"""Does with a pod what Kubernetes' kubelet does: mounts, environment, probes, restarts, an orderly end.
+"""Runs the pods that the scheduler has placed, as processes: volumes, environment, init containers, probes, restarts and termination.
 
-What it does not know in a pod is an error: nothing of a chart is passed over in silence.
+A pod field that would change its behaviour and is not implemented here fails the test.
 """
 
-import json
+import base64
 import os
 import re
 import signal
@@ -12,191 +12,219 @@ import threading
 import time
 import urllib.error
 import urllib.request
+from collections.abc import Callable
+from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 import pods
+from apiserver import NAMESPACE, Kubernetes
+from chart import Object
 
-Object = dict[str, Any]
-# What has no meaning here, or is checked by the schemas alone.
-PASSED = {
-    "serviceAccountName", "automountServiceAccountToken", "enableServiceLinks", "topologySpreadConstraints", "restartPolicy",
-    "terminationGracePeriodSeconds", "securityContext", "containers", "volumes",
+IMPLEMENTED = {"containers", "initContainers", "volumes", "restartPolicy", "terminationGracePeriodSeconds", "securityContext"}
+FOR_THE_CONTROL_PLANE = {
+    "serviceAccount", "serviceAccountName", "automountServiceAccountToken", "enableServiceLinks", "topologySpreadConstraints", "affinity",
+    "nodeName", "schedulerName", "tolerations", "priority", "preemptionPolicy", "dnsPolicy", "hostname", "subdomain",
 }
 SECURE = {"runAsNonRoot": True, "runAsUser": 65532, "runAsGroup": 65532, "fsGroup": 65532}
 LOCKED = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}}
 CONTAINER = {"name", "image", "imagePullPolicy", "securityContext", "args", "env", "envFrom", "ports", "livenessProbe", "readinessProbe",
-             "resources", "volumeMounts", "workingDir"}
-LOOK_SECONDS = 0.2
-GRACE_SECONDS = 30
-# Of a process that ends, the port goes first.
-CLOSED_SECONDS = 5
-# Kubernetes begins with 10 s.
+             "resources", "volumeMounts", "workingDir", "terminationMessagePath", "terminationMessagePolicy"}
+ZONE = "topology.kubernetes.io/zone"
+# Shorter than the chart's probe periods and Kubernetes' 10 s back-off, to save time.
+PROBE_SECONDS = 0.4
 BACK_OFF_SECONDS = 1.0
+# An exiting process closes its probe port first.
+CLOSED_SECONDS = 5
 
 
-class Store:
-    """ConfigMaps, Secrets and disks, as folders."""
+class Kubelet:
+    """Serves all nodes."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.maps: dict[tuple[str, str], dict[str, str]] = {}
+    def __init__(self, api: Kubernetes, network: pods.Network, image: pods.Image) -> None:
+        self.api, self.network, self.image = api, network, image
+        # By UID, including deleted pods.
+        self.pods: dict[str, Pod] = {}
+        # In the order in which their deletion began.
+        self.deleted: list[Pod] = []
+        self.on_delete: Callable[[Pod], None] = lambda pod: None
+        threading.Thread(target=self.follow, daemon=True).start()
 
-    def put(self, kind: str, name: str, data: dict[str, str]) -> None:
-        self.maps[kind, name] = data
+    def follow(self) -> None:
+        for found in self.api.watch("pods"):
+            uid = found["metadata"]["uid"]
+            if uid not in self.pods and found["spec"].get("nodeName"):
+                self.pods[uid] = Pod(self, found)
+                self.pods[uid].start()
+            pod = self.pods.get(uid)
+            if pod and "deletionTimestamp" in found["metadata"] and not pod.leaving.is_set():
+                self.deleted.append(pod)
+                self.on_delete(pod)
+                pod.leaving.set()
 
-    def disk(self, pod: str) -> Path:
-        return self.folder / "volumes" / pod / "disk"
+    def live(self) -> list["Pod"]:
+        return [pod for pod in list(self.pods.values()) if pod.is_alive()]
 
-    def volume(self, pod: str, volume: Object, group: int) -> Path:
-        """The folder that a pod sees: files belong to root, and its group may read them."""
-        path = self.folder / "volumes" / pod / volume["name"]
+    def faults(self) -> list[str]:
+        return [f"{pod.name}: {fault}" for pod in list(self.pods.values()) for fault in pod.faults]
+
+    def stop(self) -> None:
+        """Gateways first, so that they do not wait for roles that are gone."""
+        for role in ("admin", "gateway", "bookie", "metadata"):
+            leaving = [pod for pod in self.live() if pod.role == role]
+            for pod in leaving:
+                pod.leaving.set()
+            for pod in leaving:
+                pod.join()
+
+
+class Pod(threading.Thread):
+    def __init__(self, kubelet: Kubelet, found: Object) -> None:
+        super().__init__(name=found["metadata"]["name"], daemon=True)
+        self.api, self.network, self.image = kubelet.api, kubelet.network, kubelet.image
+        self.uid, self.spec, self.labels = found["metadata"]["uid"], found["spec"], found["metadata"]["labels"]
+        self.role = self.labels["app.kubernetes.io/component"]
+        self.container, = self.spec["containers"]
+        self.log = self.network.folder / f"{self.name}.log"
+        self.address, self.ready, self.said, self.starts = "", False, "not started", 0
+        self.faults: list[str] = []
+        self.leaving, self.deleting = threading.Event(), kubelet.deleted
+
+    def run(self) -> None:
+        first = self.spec.get("initContainers", [])
+        unknown = self.spec.keys() - IMPLEMENTED - FOR_THE_CONTROL_PLANE
+        unknown |= {key for container in (*first, self.container) for key in container} - CONTAINER
+        assert not unknown, f"{self.name}: the test's kubelet does not implement {unknown}"
+        assert SECURE.items() <= self.spec["securityContext"].items(), self.name
+        assert all(container["securityContext"] == LOCKED for container in (*first, self.container)), self.name
+        # Kubernetes 1.35 copies this label from the node when it binds the pod.
+        self.labels.setdefault(ZONE, self.api.call("GET", f"/api/v1/nodes/{self.spec['nodeName']}")["metadata"]["labels"][ZONE])
+        self.address = self.network.join(self.name)
+        self.report("Pending")
+        for container in first:
+            self.keep(container, until_success=True)
+        self.keep(self.container, until_success=self.spec["restartPolicy"] == "OnFailure")
+        self.network.leave(self.name)
+        if not self.leaving.is_set():
+            self.report("Succeeded")
+        elif self in self.deleting:
+            self.api.call("DELETE", f"{NAMESPACE}/pods/{self.name}", {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}})
+
+    def report(self, phase: str) -> None:
+        now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        conditions = [{"type": "Ready", "status": str(self.ready), "lastTransitionTime": now}]
+        status = {"phase": phase, "podIP": self.address, "podIPs": [{"ip": self.address}], "conditions": conditions}
+        self.api.call("PATCH", f"{NAMESPACE}/pods/{self.name}/status", {"status": status})
+
+    def keep(self, container: Object, until_success: bool) -> None:
+        while not self.leaving.is_set():
+            process = pods.start(self.network, self.image, self.name, self.described(container), self.log)
+            if container is self.container:
+                self.starts += 1
+                self.ready = "readinessProbe" not in container
+                self.report("Running")
+            self.watch(container, process)
+            self.ready = False
+            if self.leaving.is_set():
+                self.end(process, graceful=not until_success)
+            elif process.returncode == 0 and until_success:
+                return
+            else:
+                if self.role != "init":
+                    self.faults.append(f"exited with status {process.returncode}")
+                self.leaving.wait(BACK_OFF_SECONDS)
+
+    def described(self, container: Object) -> pods.Container:
+        volumes = {volume["name"]: volume for volume in self.spec.get("volumes", [])}
+        wanted = container.get("volumeMounts", [])
+        mounts = [(self.volume(volumes[mount["name"]]), mount["mountPath"], mount.get("readOnly", False)) for mount in wanted]
+        # A pod finds its own name here, without DNS.
+        hosts = self.network.folder / f"{self.uid}.hosts"
+        own = f"{self.name}.{self.spec['subdomain']}.default.svc.cluster.local " if "subdomain" in self.spec else ""
+        hosts.write_text(f"127.0.0.1 localhost\n{self.address} {own}{self.name}\n")
+        mounts += [(hosts, "/etc/hosts", True), (Path("/etc/resolv.conf"), "/etc/resolv.conf", True)]
+        environment = self.environment(container)
+        command = [pods.PROGRAM, *(expand(word, environment) for word in container["args"])]
+        return pods.Container(command, environment, mounts, groups=[SECURE["fsGroup"]], folder=container.get("workingDir", pods.HOME))
+
+    def volume(self, volume: Object) -> Path:
+        """Files belong to root and to the pod's fsGroup."""
+        path = self.network.folder / "volumes" / self.uid / volume["name"]
+        if claim := volume.get("persistentVolumeClaim"):
+            bound = self.api.call("GET", f"{NAMESPACE}/persistentvolumeclaims/{claim['claimName']}")["spec"]["volumeName"]
+            path = Path(self.api.call("GET", f"/api/v1/persistentvolumes/{bound}")["spec"]["hostPath"]["path"])
         path.mkdir(parents=True, exist_ok=True)
-        if "claim" in volume:
-            os.chown(path, 0, group)
+        if claim or "emptyDir" in volume:
+            os.chown(path, 0, SECURE["fsGroup"])
             path.chmod(0o2775)
             return path
-        kind, source = next((kind, volume[kind]) for kind in ("configMap", "secret") if kind in volume)
-        name = source.get("secretName") or source["name"]
-        data = self.maps.get((kind, name))
-        made = self.folder / f"secrets/{name}.json"
-        if data is None and kind == "secret" and made.exists():
-            data = json.loads(made.read_text())
-        if data is None:
-            raise LookupError(f"{pod} waits for {kind} {source}")
+        source = volume.get("secret") or volume["configMap"]
+        data = self.data("secrets", source["secretName"]) if "secret" in volume else self.data("configmaps", source["name"])
         items = {item["key"]: item["path"] for item in source.get("items", [])} or {key: key for key in data}
         for key, name in items.items():
-            file = path / name
-            file.write_text(data[key])
-            os.chown(file, 0, group)
-            file.chmod(source.get("defaultMode", 0o644))
+            (path / name).write_text(data[key])
+            os.chown(path / name, 0, SECURE["fsGroup"])
+            (path / name).chmod(source["defaultMode"])
         return path
 
+    def data(self, kind: str, name: str) -> dict[str, str]:
+        found: dict[str, str] = self.api.call("GET", f"{NAMESPACE}/{kind}/{name}")["data"]
+        return {key: base64.b64decode(value).decode() for key, value in found.items()} if kind == "secrets" else found
 
-def variables(spec: Object, labels: dict[str, str], facts: dict[str, str], store: Store) -> dict[str, str]:
-    """A container's environment, with $(NAME) put in."""
-    found: dict[str, str] = {"KUBERNETES_SERVICE_HOST": "10.96.0.1"}
-    for source in spec.get("envFrom", []):
-        found |= store.maps["secret", source["secretRef"]["name"]]
-    for entry in spec.get("env", []):
-        if "value" in entry:
-            found[entry["name"]] = expand(entry["value"], found)
-            continue
-        path = entry["valueFrom"]["fieldRef"]["fieldPath"]
-        label = re.fullmatch(r"metadata\.labels\['(.+)'\]", path)
-        found[entry["name"]] = labels.get(label[1], "") if label else facts[path]
-    return found
+    def environment(self, container: Object) -> dict[str, str]:
+        fields = {"metadata.name": self.name, "spec.nodeName": self.spec["nodeName"]}
+        found = {"KUBERNETES_SERVICE_HOST": "10.96.0.1"}
+        for source in container.get("envFrom", []):
+            found |= self.data("secrets", source["secretRef"]["name"])
+        for entry in container.get("env", []):
+            if "value" in entry:
+                found[entry["name"]] = expand(entry["value"], found)
+                continue
+            path = entry["valueFrom"]["fieldRef"]["fieldPath"]
+            label = re.fullmatch(r"metadata\.labels\['(.+)'\]", path)
+            found[entry["name"]] = self.labels.get(label[1], "") if label else fields[path]
+        return found
+
+    def watch(self, container: Object, process: subprocess.Popen[bytes]) -> None:
+        """Probes the container until it exits or the pod is deleted."""
+        live, ready = container.get("livenessProbe"), container.get("readinessProbe")
+        silent, lived = time.monotonic(), False
+        while process.poll() is None and not self.leaving.wait(PROBE_SECONDS):
+            now = time.monotonic()
+            if ready:
+                was_ready, (self.ready, self.said) = self.ready, self.probe(ready)
+                if self.ready != was_ready:
+                    self.report("Running")
+            if live:
+                is_live, said = self.probe(live)
+                if is_live:
+                    silent, lived = now, True
+                elif lived and "refused" in said and now - silent > CLOSED_SECONDS:
+                    self.faults.append(f"closed its probe port and kept running: {said}")
+                elif now - silent > live["periodSeconds"] * live["failureThreshold"]:
+                    self.faults.append(f"failed its liveness probe: {said}")
+                    process.kill()
+
+    def probe(self, probe: Object) -> tuple[bool, str]:
+        port = next(port["containerPort"] for port in self.container["ports"] if port["name"] == probe["httpGet"]["port"])
+        try:
+            with urllib.request.urlopen(f"http://{self.address}:{port}{probe['httpGet']['path']}", timeout=probe["timeoutSeconds"]) as got:
+                return True, got.read().decode()
+        except urllib.error.HTTPError as error:
+            return False, error.read().decode()
+        except OSError as error:
+            return False, str(error)
+
+    def end(self, process: subprocess.Popen[bytes], graceful: bool) -> None:
+        process.send_signal(signal.SIGTERM)
+        try:
+            status = process.wait(self.spec["terminationGracePeriodSeconds"])
+            if status != 0 and graceful:
+                self.faults.append(f"exited with status {status} after SIGTERM")
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
+            self.faults.append("was killed at the end of its grace period")
 
 
 def expand(text: str, known: dict[str, str]) -> str:
     return re.sub(r"\$\((\w+)\)", lambda found: known.get(found[1], found[0]), text)
-
-
-def answers(address: str, probe: Object, ports: dict[str, int]) -> tuple[bool, str]:
-    """Whether a probe is passed, and what was said."""
-    asked = probe["httpGet"]
-    url = f"http://{address}:{ports[asked['port']]}{asked['path']}"
-    try:
-        with urllib.request.urlopen(url, timeout=probe["timeoutSeconds"]) as answer:
-            return True, answer.read().decode()
-    except urllib.error.HTTPError as error:
-        return False, error.read().decode()
-    except OSError as error:
-        return False, str(error)
-
-
-class Pod(threading.Thread):
-    """A pod and its kubelet. It is started anew if it ends by itself, until it is told to end."""
-
-    def __init__(self, name: str, template: Object, labels: dict[str, str], place: tuple[pods.Network, pods.Image, Store]) -> None:
-        super().__init__(name=name, daemon=True)
-        (self.network, self.image, self.store), self.template = place, template
-        self.spec = template["spec"]
-        self.labels = {**template["metadata"]["labels"], **labels}
-        self.container, = self.spec["containers"]
-        unknown = (self.spec.keys() - PASSED) | (self.container.keys() - CONTAINER)
-        assert not unknown, f"{name}: this test does not know {unknown}"
-        assert SECURE.items() <= self.spec["securityContext"].items() and self.container["securityContext"] == LOCKED, name
-        self.address = self.network.join(name)
-        self.log = self.network.folder / f"{name}.log"
-        self.ports = {port["name"]: port["containerPort"] for port in self.container.get("ports", [])}
-        self.ready, self.ready_since, self.said = False, 0.0, "not started"
-        self.starts = 0
-        self.faults: list[str] = []
-        self.process: subprocess.Popen[bytes] | None = None
-        self.leaving = threading.Event()
-        self.done = False
-
-    def described(self) -> pods.Container:
-        group = self.spec["securityContext"]["fsGroup"]
-        volumes = {volume["name"]: volume for volume in self.spec.get("volumes", [])}
-        mounts = []
-        for mount in self.container.get("volumeMounts", []):
-            volume = volumes.get(mount["name"], {"name": mount["name"], "claim": True})
-            mounts.append((self.store.volume(self.name, volume, group), mount["mountPath"], mount.get("readOnly", False)))
-        facts = {"metadata.name": self.name, "spec.nodeName": f"machine-{self.address}"}
-        environment = variables(self.container, self.labels, facts, self.store)
-        words = [expand(word, environment) for word in self.container["args"]]
-        folder = self.container.get("workingDir", pods.HOME)
-        return pods.Container([pods.PROGRAM, *words], environment, mounts, groups=[group], folder=folder)
-
-    def run(self) -> None:
-        while not self.leaving.is_set():
-            try:
-                self.process = pods.start(self.network, self.image, self.name, self.described(), self.log)
-            except LookupError as error:
-                self.said = str(error)
-                time.sleep(LOOK_SECONDS)
-                continue
-            self.starts += 1
-            self.watch(self.process)
-            self.ready = False
-            if self.leaving.is_set():
-                self.end(self.process)
-            elif self.process.returncode == 0 and self.spec.get("restartPolicy") == "OnFailure":
-                break
-            else:
-                self.faults.append(f"ended with status {self.process.returncode}")
-                self.leaving.wait(BACK_OFF_SECONDS)
-        self.done = True
-
-    def watch(self, process: subprocess.Popen[bytes]) -> None:
-        """Asks the probes while the container runs; one that is not alive is ended."""
-        live, ready = self.container.get("livenessProbe"), self.container.get("readinessProbe")
-        # Since when it has not told that it lives. Its port may take a moment to open, but then it stays open.
-        silent, lived = time.monotonic(), False
-        while process.poll() is None and not self.leaving.is_set():
-            now = time.monotonic()
-            # More often than the chart asks: only the test's own time hangs on it.
-            if ready:
-                is_ready, self.said = answers(self.address, ready, self.ports)
-                if is_ready and not self.ready:
-                    self.ready_since = now
-                self.ready = is_ready
-            if live:
-                is_live, said = answers(self.address, live, self.ports)
-                if is_live:
-                    silent, lived = now, True
-                elif lived and "refused" in said and now - silent > CLOSED_SECONDS:
-                    self.faults.append(f"closed the port of its probes and went on: {said}")
-                elif now - silent > live["periodSeconds"] * live["failureThreshold"]:
-                    self.faults.append(f"does not tell that it lives: {said}")
-                    process.kill()
-            time.sleep(LOOK_SECONDS)
-
-    def end(self, process: subprocess.Popen[bytes]) -> None:
-        """As a pod that is deleted: SIGTERM, and patience."""
-        process.send_signal(signal.SIGTERM)
-        asked = time.monotonic()
-        try:
-            status = process.wait(self.spec.get("terminationGracePeriodSeconds", GRACE_SECONDS))
-            if status != 0:
-                self.faults.append(f"told to end, it did so with status {status} after {time.monotonic() - asked:.1f} s")
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
-            self.faults.append("had to be killed: the grace period was over")
-
-    def delete(self) -> None:
-        self.leaving.set()
-        self.join()

@@ -8,6 +8,7 @@ from collections import Counter
 from pathlib import Path
 
 CATCH_UP_SECONDS = 30
+BATCH = 100
 
 
 class Load:
@@ -16,7 +17,8 @@ class Load:
     def __init__(self, folder: Path, environment: dict[str, str], topic: str, rate: int) -> None:
         self.received, self.errors = folder / f"{topic}.received", folder / f"{topic}.errors"
         self.rate, self.sent, self.enough = rate, 0, threading.Event()
-        self.silence = 0.0
+        # Longest time from writing a record to reading it, in seconds, once the first one has been read.
+        self.slowest = 0.0
         with self.received.open("w") as out, self.errors.open("w") as errors:
             read = ["esker", "consume", topic, "--from", "earliest"]
             self.consumer = subprocess.Popen(read, cwd=folder, env=environment, stdout=out, stderr=errors)
@@ -28,17 +30,23 @@ class Load:
     def write(self) -> None:
         lines = self.producer.stdin
         assert lines is not None
-        started = heard = time.monotonic()
-        size = 0
-        with lines:
+        started, flushed = time.monotonic(), []
+        seen: set[int] = set()
+        oldest, partial, flowing = 0, "", 0.0
+        with lines, self.received.open() as received:
             for number in itertools.count():
-                if number % 100 == 0:
+                if number % BATCH == 0:
                     lines.flush()
+                    flushed.append(time.monotonic())
                     if self.enough.wait(max(0.0, started + number / self.rate - time.monotonic())):
                         return
-                    if (now := self.received.stat().st_size) != size:
-                        size, heard = now, time.monotonic()
-                    self.silence = max(self.silence, time.monotonic() - heard)
+                    *complete, partial = (partial + received.read()).split("\n")
+                    seen.update(map(int, complete))
+                    while oldest in seen:
+                        oldest += 1
+                    flowing = flowing or (time.monotonic() if seen else 0.0)
+                    if flowing and oldest < number:
+                        self.slowest = max(self.slowest, time.monotonic() - max(flowing, flushed[oldest // BATCH + 1]))
                 lines.write(f"{number}\n")
                 self.sent = number + 1
 
@@ -60,7 +68,7 @@ class Load:
         lost = self.sent - len(got)
         doubled = got.total() - len(got)
         errors = [line for line in self.errors.read_text().splitlines() if line.startswith("esker:")]
-        told = f"{self.sent} records written and read meanwhile, {lost} lost, {doubled} doubled, {len(errors)} client errors"
-        told += f"; the longest time without a record was {self.silence:.1f} s"
+        told = f"{self.sent} records written and read meanwhile, {lost} lost, {doubled} duplicated, {len(errors)} client errors"
+        told += f"; slowest delivery {self.slowest:.1f} s"
         assert status == 0 and alive and lost == doubled == len(errors) == 0 and self.sent, f"{told}; {errors}"
         return told

@@ -1,9 +1,9 @@
 """What an operator of the chart does on other days, by the very lines of the manual."""
 
 import re
-from pathlib import Path
 
 import chart
+from hosts import until
 from load import Load
 from release import Release
 
@@ -19,21 +19,24 @@ def blocks() -> dict[str, str]:
     return {word: next(block for block in found if word in block) for word in words}
 
 
-def certificates(release: Release, program: Path) -> None:
+def certificates(release: Release) -> None:
     """By hand, for clients outside too. The administrator's own program makes them, as there is no pod yet."""
     block = blocks()["tls init"].replace("--san esker\n", "--san esker --san gateway-$n.example.com\n")
-    release.run(f'PATH="{program.parent}:$PATH"\n{block}')
+    release.run(f'PATH="{release.folder}/client:$PATH"\n{block}')
 
 
 def careful_upgrade(release: Release) -> str:
     """Node by node, each only while all is well."""
-    release.cluster.updated.clear()
-    release.upgrade("--set=updates=OnDelete", "--set=image.tag=careful")
-    assert release.cluster.updated == ["esker-admin-0"], f"restarted before anybody asked: {release.cluster.updated}"
+    deleted = release.kubelet.deleted
+    deleted.clear()
+    release.apply("--set=updates=OnDelete", "--set=image.tag=careful")
+    until("the admin pod is replaced", lambda: any(pod.role == "admin" for pod in deleted))
+    release.wait()
+    assert {pod.role for pod in deleted} <= {"admin", "init"}, f"restarted automatically: {deleted}"
     release.run(f"esker topic create careful --partitions 8; {ALL_IS_WELL}")
-    load = Load(release.folder, release.environment, "careful", RATE)
+    load = Load(release.folder, release.client_environment(), "careful", RATE)
     release.run(f"{chart.ROOT}/deploy/package/esker-roll --settle 2 --restart 'kubectl delete pod {{name}}' | tee roll.log >&2")
-    roles = [name.split("-")[1] for name in release.cluster.updated[1:]]
+    roles = [pod.role for pod in deleted if pod.role not in ("admin", "init")]
     assert roles == ["metadata"] * 3 + ["bookie"] * 3 + ["gateway"] * 3, roles
     return load.finish()
 
@@ -42,11 +45,11 @@ def lost_disks(release: Release, topic: str, records: str) -> None:
     """One of each kind, and all records are there."""
     for word in ("disk-esker-bookie-1", "disk-esker-metadata-1"):
         release.run(blocks()[word])
-        release.cluster.wait()
+        release.wait()
         release.run(ALL_IS_WELL)
-    # It did not take the empty disk for its own before it was told so.
-    refused = release.cluster.pods["esker-bookie-1"].faults
-    assert set(refused) == {"ended with status 1"}, refused
+    # If the bookie starts before `node forget` has succeeded, it rejects the empty disk.
+    refused = next(pod.faults for pod in release.kubelet.live() if pod.name == "esker-bookie-1")
+    assert set(refused) <= {"exited with status 1"}, refused
     refused.clear()
     assert release.run(f"esker consume {topic} --from earliest --to-end | sort -n") == records
     members = release.run("esker metadata list")

@@ -1,8 +1,9 @@
-"""Containers without an engine: processes with roots and addresses of their own, on one switch inside of this process's network.
+"""Containers without an engine: processes with roots and addresses of their own, behind one router in this process's network.
 
 The calling process has entered namespaces of its own before (`hosts.alone`), so that all of this ends with it.
 """
 
+import itertools
 import json
 import os
 import re
@@ -16,6 +17,7 @@ import hosts
 
 HERE = Path(__file__).resolve().parent
 PREFIX = "10.77.0."
+ROUTER = f"{PREFIX}1"
 PROGRAM = "/usr/bin/esker"
 AUTHORITIES = Path("/etc/ssl/certs/ca-certificates.crt")
 # As the image has it.
@@ -47,9 +49,11 @@ class Network:
         self.folder, self.names = folder, folder / "hosts"
         self.known: dict[str, list[str]] = {}
         self.addresses: dict[str, str] = {}
-        run("ip", "link", "add", "switch", "type", "bridge")
-        run("ip", "address", "add", f"{PREFIX}1/24", "dev", "switch")
-        run("ip", "link", "set", "switch", "up")
+        self.numbers = itertools.count(2)
+        run("ip", "address", "add", f"{ROUTER}/32", "dev", "lo")
+        # Packets to an address that is no longer in use vanish, as in a VPC.
+        run("ip", "route", "add", "blackhole", f"{PREFIX}0/24")
+        Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         self.names.write_text("127.0.0.1 localhost\n")
         # For clients that run beside the containers.
         run("mount", "--bind", self.names, "/etc/hosts")
@@ -58,17 +62,25 @@ class Network:
         run("mount", "-t", "tmpfs", "esker-test", "/run/netns")
 
     def join(self, name: str) -> str:
-        """A machine's address, the same whenever it comes back."""
+        """The address of the network namespace `name`, which is created if necessary. No address is used twice."""
         if name in self.addresses:
             return self.addresses[name]
-        number = len(self.addresses) + 2
+        number = next(self.numbers)
         address = self.addresses[name] = f"{PREFIX}{number}"
-        run("ip", "netns", "add", name)
-        run("ip", "link", "add", f"port{number}", "type", "veth", "peer", "name", "eth0", "netns", name)
-        run("ip", "link", "set", f"port{number}", "master", "switch", "up")
-        for words in ("link set lo up", f"address add {address}/24 dev eth0", "link set eth0 up", f"route add default via {PREFIX}1"):
-            run("ip", "-n", name, *words.split())
+        outside = f"""netns add {name}
+            link add port{number} up type veth peer name eth0 netns {name}
+            address add {ROUTER} peer {address} dev port{number}"""
+        inside = f"""link set lo up
+            link set eth0 up
+            address add {address} peer {ROUTER} dev eth0
+            route add default via {ROUTER}"""
+        subprocess.run(["ip", "-batch", "-"], input=outside, text=True, check=True)
+        subprocess.run(["ip", "-n", name, "-batch", "-"], input=inside, text=True, check=True)
         return address
+
+    def leave(self, name: str) -> None:
+        run("ip", "link", "delete", f"port{self.addresses.pop(name).removeprefix(PREFIX)}")
+        run("ip", "netns", "delete", name)
 
     def call(self, name: str, addresses: list[str]) -> None:
         """By this name these are found from now on, by all that run."""
@@ -93,7 +105,7 @@ class Image:
             target = Path(f"{self.root}{path}")
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(source, target)
-        (self.root / "etc/nsswitch.conf").write_text("hosts: files\n")
+        (self.root / "etc/nsswitch.conf").write_text("hosts: files dns\n")
         (self.root / "etc/passwd").write_text(f"esker:x:{USER}:{USER}::{HOME}:/sbin/nologin\n")
         for name in ("proc", "dev", "tmp", HOME.strip("/")):
             (self.root / name).mkdir(parents=True, exist_ok=True)
@@ -149,4 +161,4 @@ def enter(folder: Path, program: Path) -> tuple[Network, Image]:
     try:
         return Network(folder), Image(program, folder)
     except subprocess.CalledProcessError as error:
-        hosts.skip(f"this machine has no switch for network namespaces: {error}")
+        hosts.skip(f"this machine cannot route between network namespaces: {error}")

@@ -18,6 +18,9 @@ metadata:
   resources:
     requests: { cpu: 250m, memory: 512Mi }
     limits: { memory: 1Gi }
+  # Additional volumes and their mounts, in Kubernetes' syntax: for a client CA, a JWKS file or a key file that `settings` names.
+  extraVolumes: []
+  extraVolumeMounts: []
 
 bookie:
   replicas: 3
@@ -27,11 +30,13 @@ bookie:
   resources:
     requests: { cpu: "1", memory: 1Gi }
     limits: { memory: 2Gi }
+  extraVolumes: []
+  extraVolumeMounts: []
 
 gateway:
   replicas: 2
-  # How clients log in, by Esker's protocol and by Kafka's: scram-sha-256, scram-sha-512. Empty: nobody does, and whoever reaches
-  # a gateway may do everything.
+  # SASL mechanisms of the Kafka and native listeners: scram-sha-256, scram-sha-512, oauthbearer. They also turn ACLs on.
+  # Empty: any client that can connect has full access. examples/secure.yaml turns on authentication and TLS.
   login: []
   # TLS for Kafka's clients inside of the cluster. Esker's own always have it.
   kafkaTls: false
@@ -39,6 +44,10 @@ gateway:
   resources:
     requests: { cpu: "1", memory: 2Gi }
     limits: { memory: 4Gi }
+  extraVolumes: []
+  extraVolumeMounts: []
+  # SSD cache for reads from the bucket: an emptyDir on the Kubernetes node's disk. "" turns it off.
+  cache: { size: 4Gi }
   # Takes the place of `replicas`.
   autoscaling: { enabled: false, min: 2, max: 8, cpu: 70 }
   # Clients that are not in the cluster. Each gateway is reached by an address of its own.
@@ -48,6 +57,9 @@ gateway:
     type: LoadBalancer
     # Its name for clients: gateway-{n}.mq.example.com with its number, or for HostPort {machine}.example.com with the machine's name.
     host: ""
+    # HostPort with cert-manager: what follows the first dot in the names of Kubernetes nodes, such as [ec2.internal]. The certificate
+    # has a wildcard for each. Empty: taken from the current nodes, which requires permission to list them; [""] skips that.
+    machineDomains: []
     # Kafka's clients, always with TLS and a login. The certificate is of the cluster's own authority, or in a Secret of type
     # kubernetes.io/tls.
     kafka: { port: 9094, login: [scram-sha-512], certificate: "" }
@@ -56,6 +68,11 @@ gateway:
     annotations: {}
     # Who may come, by address: [203.0.113.0/24]
     sourceRanges: []
+
+# The pod that runs the console and `esker` commands.
+admin:
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # What topics are made with. Decided at the cluster's birth.
 topics: { partitions: 1, autoCreate: false }
@@ -79,7 +96,12 @@ tls:
 # Restarts after `helm upgrade`. RollingUpdate: one node of each role at a time. OnDelete: when you delete pods, as esker-roll does.
 updates: RollingUpdate
 
-# How strictly nodes of a role are kept apart: DoNotSchedule or ScheduleAnyway.
+# Longest time for which cluster DNS and node-local caches together keep an old answer. A new pod waits this long before it starts, so
+# that peers and clients can reach it. CoreDNS caches for 30 s by default. 0 turns the wait off.
+dnsCacheSeconds: 30
+
+# How strictly pods of a role are kept apart: DoNotSchedule or ScheduleAnyway. With machines: DoNotSchedule, no two bookies and no two
+# metadata nodes share a Kubernetes node.
 spread: { zones: ScheduleAnyway, machines: DoNotSchedule }
 
 serviceAccount:

@@ -10,7 +10,7 @@
 {{/* Of all objects. The argument is a dict: root, role. */}}
 {{- define "esker.labels" -}}
 helm.sh/chart: {{ .root.Chart.Name }}-{{ .root.Chart.Version | replace "+" "_" }}
-app.kubernetes.io/version: {{ .root.Values.image.tag | default .root.Chart.AppVersion | trunc 63 | quote }}
+app.kubernetes.io/version: {{ .root.Values.image.tag | default .root.Chart.AppVersion | splitList "@" | first | trunc 63 | trimAll "-_." | quote }}
 app.kubernetes.io/managed-by: {{ .root.Release.Service }}
 {{ include "esker.selector" . }}
 {{- end }}
@@ -45,4 +45,24 @@ app.kubernetes.io/component: {{ .role }}
 {{/* A gateway's name for clients outside, in its own environment. */}}
 {{- define "esker.outside" -}}
 {{- .Values.gateway.outside.host | replace "{n}" "$(POD_NUMBER)" | replace "{machine}" "$(MACHINE)" -}}
+{{- end }}
+
+{{/* What {machine} becomes in the gateways' certificate, as a JSON list. A wildcard matches one label, so each domain of node names needs its own. */}}
+{{- define "esker.machines" -}}
+{{- $outside := .Values.gateway.outside }}
+{{- $domains := $outside.machineDomains | default list }}
+{{- if and (not $domains) (or $outside.quic (not $outside.kafka.certificate)) }}
+{{- range (lookup "v1" "Node" "" "").items }}
+{{- $domains = append $domains (.metadata.name | splitList "." | rest | join ".") }}
+{{- end }}
+{{- end }}
+{{- $wildcards := list "*" }}
+{{- range compact $domains }}{{ $wildcards = append $wildcards (print "*." .) }}{{ end }}
+{{- $wildcards | uniq | sortAlpha | toJson }}
+{{- end }}
+
+{{/* A quantity such as 100Gi, in bytes. */}}
+{{- define "esker.bytes" -}}
+{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 "Ei" 1152921504606846976 }}
+{{- mul (regexFind "^[0-9]+" . | int64) (get $units (regexFind "[A-Za-z]*$" .) | int64) }}
 {{- end }}

@@ -12,8 +12,25 @@
 {{- fail (printf "%s.settings: the chart itself says what %s is; see values.yaml for what takes its place" $.role $key) }}
 {{- end }}
 {{- end }}
-{{- range $key, $value := merge (dict) $own $user }}
+{{- $defaults := ternary (include "esker.cache.settings" .root | fromYaml) dict (eq .role "gateway") }}
+{{- range $key, $value := merge (dict) $own $user $defaults }}
 {{ $key }} = {{ toRawJson $value }}
+{{- end }}
+{{- end }}
+
+{{/* Size of a gateway's cache volume. Empty: there is no bucket, the cache is off, or `gateway.settings` configures it. */}}
+{{- define "esker.cache.size" -}}
+{{- $custom := regexMatch "gateway\\.objects\\.cache\\.[a-z.]*ssd" (keys .Values.gateway.settings | join " ") }}
+{{- if and .Values.bucket.url (not $custom) }}{{ dig "cache" "size" "4Gi" .Values.gateway }}{{ end }}
+{{- end }}
+
+{{/* The cache takes 80 % of its volume: Kubernetes evicts a pod that exceeds the limit. */}}
+{{- define "esker.cache.settings" -}}
+{{- with include "esker.cache.size" . }}
+{{- $mib := div (include "esker.bytes" .) 1048576 }}
+gateway.objects.cache.ssd-dir: /var/cache/esker
+gateway.objects.cache.tail.ssd: {{ div $mib 10 }}MiB
+gateway.objects.cache.scan.ssd: {{ div (mul $mib 7) 10 }}MiB
 {{- end }}
 {{- end }}
 

@@ -23,10 +23,17 @@ spec:
           env:
             - { name: ESKER_SERVER, value: "{{ $name }}:4433" }
             - { name: ESKER_METADATA, value: "{{ range $i, $voter := include "esker.voters" . | fromYamlArray }}{{ if $i }},{{ end }}{{ regexReplaceAll "^.*=" $voter "" }}{{ end }}" }
+{{- with .Values.bucket.credentials }}
+          # For `esker recover` and `esker bucket check`.
+          envFrom:
+            - secretRef: { name: {{ . }} }
+{{- end }}
           resources:
             requests: { cpu: 10m, memory: 64Mi }
             limits: { memory: 512Mi }
           volumeMounts:
             - { name: admin, mountPath: /var/lib/esker/tls, readOnly: true }
+{{- with (.Values.admin).extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {{- include "esker.admin.volume" . | nindent 10 }}
+{{- with (.Values.admin).extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}

@@ -65,8 +65,13 @@ spec:
     - "*.{{ $domain }}"
 {{- with $.Values.gateway.outside }}
 {{- if .enabled }}
-{{- range $n := until (ternary (int $.Values.tls.nodes) 1 (contains "{n}" .host)) }}
-    - {{ $.Values.gateway.outside.host | replace "{n}" (toString $n) | replace "{machine}" "*" | quote }}
+{{- $host := .host }}
+{{- $machines := list "*" }}
+{{- if contains "{machine}" $host }}{{ $machines = include "esker.machines" $ | fromJsonArray }}{{ end }}
+{{- range $n := until (ternary (int $.Values.tls.nodes) 1 (contains "{n}" $host)) }}
+{{- range $machines }}
+    - {{ $host | replace "{n}" (toString $n) | replace "{machine}" . | quote }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

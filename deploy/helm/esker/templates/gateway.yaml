@@ -35,6 +35,13 @@ spec:
       policies: [{ type: Pods, value: 1, periodSeconds: 120 }]
 {{- end }}
 {{- end }}
+{{- if and (has "oauthbearer" .Values.gateway.login) (not .Values.gateway.kafkaTls) }}
+{{- fail "gateway.login: oauthbearer requires TLS: set gateway.kafkaTls=true" }}
+{{- end }}
+{{- $mechanisms := concat .Values.gateway.login (ternary $outside.kafka.login list $outside.enabled) }}
+{{- if and (has "oauthbearer" $mechanisms) (not (hasKey .Values.gateway.settings "gateway.tokens.keys")) }}
+{{- fail "oauthbearer requires gateway.tokens.keys, gateway.tokens.issuer and gateway.tokens.audience in gateway.settings" }}
+{{- end }}
 {{- if $outside.enabled }}
 {{- if and $outside.quic (not .Values.gateway.login) }}
 {{- fail "gateway.outside.quic: without a login whoever comes from outside may do everything: set gateway.login, such as [scram-sha-512]" }}

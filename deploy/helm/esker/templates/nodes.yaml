@@ -9,6 +9,15 @@
 {{- if and $.Values.tls.certManager (gt (int (ternary (include "esker.gateways" $) $values.replicas (eq $role "gateway"))) (int $.Values.tls.nodes)) }}
 {{- fail (printf "tls.nodes is %v: certificates are for fewer nodes than there are of %s" $.Values.tls.nodes $role) }}
 {{- end }}
+{{- /* Empty at the first install and with `helm template`. */}}
+{{- $live := (lookup "apps/v1" "StatefulSet" $.Release.Namespace $name).spec | default dict }}
+{{- range $live.volumeClaimTemplates }}
+{{- $size := .spec.resources.requests.storage }}
+{{- if ne (include "esker.bytes" $size) (include "esker.bytes" $values.disk.size) }}
+{{- fail (printf "%s.disk.size is %s, but StatefulSet %s has %s and Kubernetes cannot change it in place: resize its PersistentVolumeClaims, run `kubectl -n %s delete statefulset %s --cascade=orphan` (the pods keep running), then upgrade again" $role $values.disk.size $name $size $.Release.Namespace $name) }}
+{{- end }}
+{{- end }}
+{{- $cache := ternary (include "esker.cache.size" $) "" (eq $role "gateway") }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -56,6 +65,9 @@ spec:
   serviceName: {{ $name }}
 {{- if not $scaled }}
   replicas: {{ $values.replicas }}
+{{- else if $live }}
+  # The autoscaler's current count. Without this field, enabling autoscaling would reset the count to 1.
+  replicas: {{ $live.replicas }}
 {{- end }}
   # A quorum is ready only when most of it runs.
   podManagementPolicy: Parallel
@@ -80,6 +92,25 @@ spec:
           whenUnsatisfiable: {{ $when }}
           labelSelector:
             matchLabels: {{- include "esker.selector" $of | nindent 14 }}
+{{- end }}
+{{- if and (ne $role "gateway") (eq $.Values.spread.machines "DoNotSchedule") }}
+      # An even spread still puts two of three replicas on one Kubernetes node if there are only two nodes.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "esker.selector" $of | nindent 18 }}
+{{- end }}
+{{- /* `helm upgrade --reuse-values` does not add the defaults of new values. */}}
+{{- with dig "dnsCacheSeconds" 30 $.Values.AsMap | int }}
+      # A new pod has a new IP address. It starts only when no DNS cache holds the old one. The final dot bypasses /etc/hosts.
+      initContainers:
+        - name: wait-for-dns {{- include "esker.container" $ | nindent 10 }}
+          args: [wait-for-dns, "$(POD_NAME).{{ include "esker.domain" $of }}.", --cache-seconds={{ . }}]
+          env:
+            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+          resources: {{- toYaml $values.resources | nindent 12 }}
 {{- end }}
       containers:
         - name: {{ $role }} {{- include "esker.container" $ | nindent 10 }}
@@ -122,6 +153,10 @@ spec:
 {{- else if and $outside.enabled $outside.kafka.certificate }}
             - { name: outside, mountPath: /etc/esker/outside, readOnly: true }
 {{- end }}
+{{- if $cache }}
+            - { name: cache, mountPath: /var/cache/esker }
+{{- end }}
+{{- with $values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - name: settings
           configMap: { name: {{ $name }} }
@@ -131,6 +166,11 @@ spec:
         - name: outside
           secret: { secretName: {{ $outside.kafka.certificate }}, defaultMode: 0440 }
 {{- end }}
+{{- with $cache }}
+        - name: cache
+          emptyDir: { sizeLimit: {{ . }} }
+{{- end }}
+{{- with $values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
 {{- if ne $role "gateway" }}
   # Disks stay when the chart is removed or has fewer nodes.
   volumeClaimTemplates:
