@@ -22,7 +22,7 @@ pub struct Config {
     #[schemars(extend("rank" = "operator"))]
     pub ssd_dir: PathBuf,
     /// Memory for manifest pages and object footers. A page takes about 200 KiB and lists 1,000 segments; a footer
-    /// takes 60 bytes per MiB of log.
+    /// takes 60 bytes per MiB of log. If not set: 1/128 of the machine's or container's memory, from 8MiB to 256MiB.
     pub index_memory: ByteCount,
     /// I/O engine of the SSD cache.
     pub io_engine: IoEngine,
@@ -50,7 +50,8 @@ pub struct PoolConfig {
     /// of the file system, but at most 16GiB and a quarter of its free space.
     #[schemars(extend("rank" = "operator"))]
     pub ssd: ByteCount,
-    /// Maximum bytes queued for the SSD. If the queue is full, further blocks are not cached on SSD.
+    /// Maximum bytes queued for the SSD. If the queue is full, further blocks are not cached on SSD. If not set for
+    /// `scan`: 1/128 of the memory, from 16MiB to 128MiB.
     pub write_queue: ByteCount,
     /// Maximum bytes in flight from the bucket, for all consumers of this pool.
     pub fetch_bytes: ByteCount,

@@ -61,7 +61,8 @@ pub struct Config {
     pub internal: InternalConfig,
     /// Number of shard tasks; each partition belongs to one. 0: one per core.
     pub shards: u32,
-    /// Memory for the newest records of all partitions. It should cover the usual lag of live consumers.
+    /// Memory for the newest records of all partitions. It should cover the usual lag of live consumers. If not set:
+    /// 1/16 of the machine's or container's memory, from 32MiB to 256MiB.
     #[schemars(extend("rank" = "operator"))]
     pub tail_cache: ByteCount,
     /// Limits and timeouts for produce requests.

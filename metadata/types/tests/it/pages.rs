@@ -57,8 +57,7 @@ fn the_manual_uses_the_terms_of_the_field() {
     assert_eq!(banned_term("The Kafka Door's port"), Some("door"));
     assert_eq!(banned_term("The label `door`, or --anew, outdoors"), None);
     let mut found = Vec::new();
-    let manual =
-        files(&root().join("deploy/docs"), ".md").into_iter().filter(|page| !relative(page).contains("/reference/"));
+    let manual = files(&root().join("deploy/docs"), ".md").into_iter();
     for page in manual.chain([root().join("README.md")]) {
         for (number, line) in read(&page).lines().enumerate() {
             found.extend(banned_term(line).map(|term| format!("{}:{}: {term}", relative(&page), number + 1)));
