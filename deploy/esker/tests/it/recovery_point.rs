@@ -173,3 +173,52 @@ async fn a_secured_cluster_comes_back_secured_with_its_passwords_and_its_audit_l
     restored.ok(&["topic", "create", "t", "--user", "ann", "--password-file", &password]);
     block_in_place(|| until("the audit log is readable", || has_event(&restored)));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn quiet_partitions_share_their_requests_and_idle_ones_need_none() {
+    const PARTITIONS: u32 = 64;
+    let mut broker = Standalone::start(&[]).await;
+    broker.stop().await;
+    broker.set("gateway.objects.share-wait", "1h");
+    broker.restart().await;
+    broker.ok(&["topic", "create", "quiet", "--partitions", &PARTITIONS.to_string()]);
+    let client = connect(&broker).await;
+    let producer = client.producer(Default::default()).expect("a producer");
+    let mut deliveries = Vec::new();
+    for partition in 0..PARTITIONS {
+        deliveries.push(producer.send("quiet", Some(partition), Record::value("v")).await.expect("queued"));
+    }
+    for delivery in deliveries {
+        delivery.await.expect("acked");
+    }
+    let requests = || broker.metric("esker_store_requests_total").expect("a metric");
+    let before = requests();
+    broker.ok(&["cluster", "flush"]);
+    let used = requests() - before;
+    assert!(used < f64::from(PARTITIONS), "{used} requests for {PARTITIONS} segments");
+
+    let offloaded = || broker.metric("esker_gateway_offloaded_bytes_total").expect("a metric");
+    let before = offloaded();
+    broker.ok(&["cluster", "flush"]);
+    assert!(before > 0.0 && offloaded() <= before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_that_holds_the_point_back_raises_a_condition() {
+    let broker = Standalone::start(&[]).await;
+    broker.ok(&["topic", "create", "debit"]);
+    broker.ok(&["topic", "create", "credit"]);
+    let config = TransactionConfig { timeout: std::time::Duration::from_secs(600), ..TransactionConfig::default() };
+    let client = connect(&broker).await;
+    let mut producer = client.transactional_producer("teller", config).await.expect("initialized");
+    let _open = transfer(&mut producer, 1).await;
+    broker.ok(&["cluster", "recovery-point", "--max-age", "5s"]);
+    block_in_place(|| {
+        until("the condition names the transaction", || {
+            let check = String::from_utf8_lossy(&broker.run(&["cluster", "check", "--json"]).stdout).into_owned();
+            check.contains("recovery-point-late") && check.contains("open transaction")
+        });
+    });
+    assert!(broker.metric("esker_gateway_recovery_point_age_seconds") >= Some(5.0));
+    assert!(stderr(&broker.run(&["cluster", "flush", "--wait", "100ms"])).contains("not complete"));
+}

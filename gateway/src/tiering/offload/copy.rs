@@ -96,15 +96,24 @@ impl Work {
     /// Reads the segment back, every entry of it, with the object's two ends; of a shared object not the others. False:
     /// it is not there, or is not the segment.
     pub(super) async fn whole(&self, facts: SegmentFacts, place: &ObjectPlace) -> Result<bool, Failure> {
-        match self.verify(facts, place).await {
+        match self.verify(facts, place, None).await {
             Err(error) if error.kind.is_loss() => Ok(false),
             verified => Ok(verified?),
         }
     }
 
-    async fn verify(&self, facts: SegmentFacts, place: &ObjectPlace) -> Result<bool, Error> {
+    /// `object`: all its bytes, if they were just read.
+    pub(super) async fn verify(
+        &self,
+        facts: SegmentFacts,
+        place: &ObjectPlace,
+        object: Option<Bytes>,
+    ) -> Result<bool, Error> {
         let (store, key) = (&self.bucket.store, place.key.to_string());
-        let (end, size) = store.read_end(&key, END_BYTES, Class::Offload).await?;
+        let (end, size) = match object {
+            Some(object) => (object.clone(), object.len() as u64),
+            None => store.read_end(&key, END_BYTES, Class::Offload).await?,
+        };
         let identity = Identity { cluster: self.bucket.cluster, key: place.key };
         let trailer = match Trailer::parse(&end, size) {
             Ok(trailer) if trailer.identity == identity && size == place.size => trailer,
@@ -124,7 +133,7 @@ impl Work {
         let verifier = match place.key.shared {
             true => {
                 // Only who has nothing but the object needs its head.
-                let head = store.read(&key, 0..HEAD_LEN as u64, Class::Offload).await?;
+                let head = self.near_end(&key, &end, size, 0..size.min(HEAD_LEN as u64)).await?;
                 if parse_head(&head).ok() != Some(identity) {
                     return Ok(false);
                 }
@@ -136,7 +145,10 @@ impl Work {
         let (mut at, needed) = (if place.key.shared { place.position } else { 0 }, verifier.needs_up_to());
         while at < needed {
             let to = needed.min(at + VERIFY_BYTES);
-            let bytes = store.read(&key, at..to, Class::Offload).await?;
+            let bytes = match to <= size {
+                true => self.near_end(&key, &end, size, at..to).await?,
+                false => return Ok(false),
+            };
             let pushed = tokio::task::spawn_blocking(move || {
                 let seen = verifier.push(bytes);
                 (verifier, seen)

@@ -11,6 +11,7 @@ mod delete;
 mod progress;
 mod scrub;
 mod share;
+mod shared_object;
 mod spell;
 mod survey;
 mod sweep;
@@ -116,6 +117,7 @@ pub async fn run(
         gateway: gateway.clone(),
         bucket: bucket.clone(),
         names: AtomicU64::new(1),
+        second_reads: Default::default(),
         incarnation,
         compactor,
         passes,

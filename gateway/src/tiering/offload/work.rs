@@ -15,6 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Bucket;
 use super::copy::Source;
+use super::shared_object::SecondReads;
 use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
 use crate::read::aborted_of;
@@ -63,6 +64,7 @@ pub(super) struct Work {
     pub bucket: Bucket,
     /// Names given out by this process.
     pub names: AtomicU64,
+    pub second_reads: SecondReads,
     pub incarnation: u8,
     pub compactor: Arc<Compactor>,
     pub passes: Passes,
@@ -124,7 +126,7 @@ impl Work {
             }
             // Read twice before anybody is alarmed: bytes may have been damaged on their way.
             Step::VerifyAgain { facts, place } => {
-                match self.whole(facts, &place).await? || self.whole(facts, &place).await? {
+                match self.whole_again(facts, &place).await? || self.whole(facts, &place).await? {
                     true => Ok(Some(Event::VerifiedAgain { n: facts.segment.n })),
                     false => {
                         let key = place.key;
@@ -144,10 +146,10 @@ impl Work {
         }
     }
 
-    /// Writes the segments of several partitions into one object, named after the first. Each goes on from there by
-    /// itself. In the order of `members`, which is not empty.
+    /// Writes the segments of several partitions into one object, named after the first, and commits them.
+    /// In the order of `members`, which is not empty.
     async fn share(&self, members: &[(&PartitionInfo, SegmentFacts)]) -> Result<Vec<Event>, Failed> {
-        let (first, facts) = members[0];
+        let ((first, facts), began) = (members[0], tokio::time::Instant::now());
         let key = self.object_name(first, facts.segment, true);
         let mut sources = Vec::with_capacity(members.len());
         for (at, (info, facts)) in members.iter().enumerate() {
@@ -159,6 +161,9 @@ impl Work {
         metrics.offloaded_bytes.inc_by(places[0].size);
         metrics.shared_objects.inc();
         metrics.shared_segments.inc_by(places.len() as u64);
+        if let Err(failure) = self.commit_together(members, &places, began).await {
+            tracing::debug!(%key, ?failure, "cannot commit a shared object at once; committing each segment separately");
+        }
         let written = members.iter().zip(places);
         Ok(written.map(|((_, facts), place)| Event::Written { n: facts.segment.n, place }).collect())
     }

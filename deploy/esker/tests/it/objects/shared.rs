@@ -124,11 +124,10 @@ fn deaths() -> Vec<(&'static str, Rule)> {
     vec![
         ("object, not there", object("PUT", Fault::Silence)),
         ("object, there", object("PUT", Fault::SilenceAfter)),
-        ("its end read back", object("GET", Fault::Silence)),
-        ("its head read back", object("GET", Fault::Silence).after(1)),
-        ("a segment read back", object("GET", Fault::Silence).after(2)),
-        ("one verified, the other not", object("GET", Fault::Silence).after(4)),
-        ("both verified, one or both committed", object("GET", Fault::Silence).after(6)),
+        // A small shared object is verified with one request, and committed with one proposal.
+        ("object read back", object("GET", Fault::Silence)),
+        ("object committed, the next read", object("GET", Fault::Silence).after(1)),
+        ("the read after that", object("GET", Fault::Silence).after(2)),
         ("page, not there", Rule::new("PUT", "/m/", 1, Fault::Silence)),
         ("page of the one, not of the other", Rule::new("PUT", "/m/", 1, Fault::SilenceAfter).after(1)),
     ]
