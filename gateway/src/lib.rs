@@ -4,24 +4,7 @@
 //! a partition through a `storage::partition::Handle`. The keeper holds the session in the metadata quorum and assigns partitions to
 //! shards. Safety lies in the cores, the bookies and metadata; this crate does the IO and enforces the limits.
 //!
-//! A module imports only those below it:
-//!
-//! ```text
-//!  server        start, shutdown, and the wiring of the parts
-//!  listeners     native (QUIC), Kafka (TCP), and requests of other nodes
-//!  admin         administrative operations, the same for all listeners
-//!  tiering       offload, retention, compaction
-//!  coordinators  consumer groups and transactions
-//!  gateway       holds one of each part below
-//!  read          ReadPath: records from the tail cache, bookies or the bucket
-//!  security      Security: authentication, ACLs, quotas, audit log
-//!  cluster       Cluster: session, metadata, leaders of partitions
-//!  write         WritePath: batch checks, shards, replication
-//!  admission     Admission: gateway-wide limits on produce traffic
-//!  storage       Storage: partition handles, tail cache, bookie client, bucket
-//!  config        settings and their validation
-//!  telemetry     Telemetry: metrics, usage, conditions
-//! ```
+//! `deploy/docs/ARCHITECTURE.md` lists the directories, and which may import which.
 
 mod admin;
 mod admission;
