@@ -26,7 +26,6 @@ pub struct ObjectsConfig {
     pub url: String,
     /// File with a secret of at least 32 bytes, the same on all gateways. Recovery points then include the SCRAM credentials,
     /// encrypted with it. Keep a copy outside the cluster for `esker recover`. Empty (default): a restore has no passwords.
-    #[schemars(extend("rank" = "operator"))]
     pub credentials_key_file: PathBuf,
     /// Number of segments that are offloaded concurrently. Each uses one core for compression, and about 40 MiB of
     /// memory.

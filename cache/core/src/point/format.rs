@@ -67,7 +67,7 @@ pub struct PartitionCut {
     /// These are aborted in a restore, however they ended later.
     #[prost(message, repeated, tag = "3")]
     pub open: Vec<OpenTransaction>,
-    /// When the point was written: records that were deleted after the cut may never have been offloaded. At most `end`.
+    /// At the cut. Records that were deleted later are restored: the committed offsets of the cut may still need them.
     #[prost(int64, tag = "4")]
     pub log_start: Offset,
 }

@@ -52,6 +52,14 @@ impl PartitionCut {
         self.pending::<R>(record.open.as_ref().map(|open| open.base_offset), local.map(|row| row.base_offset))
     }
 
+    /// Whether a segment of the cut was deleted before it was offloaded.
+    pub fn lost_a_segment(&self, state: &State) -> bool {
+        state.partition(PartitionId(self.partition)).is_some_and(|record| {
+            let mut local = state.chain(record.id).filter(|row| row.object.is_none() && row.base_offset < self.end);
+            local.any(|row| row.end_offset > self.log_start && row.end_offset <= record.log_start)
+        })
+    }
+
     /// R68.
     pub fn trim<R: Rules>(&self, segment: Range<Offset>) -> Trim {
         let end = if R::holds(Rule::RestoreEndsAtCut) { self.end } else { Offset::MAX };

@@ -78,6 +78,9 @@ async fn a_consistent_restore_has_each_transfer_whole_or_not_at_all() {
     let config = TransactionConfig { timeout: std::time::Duration::from_secs(600), ..TransactionConfig::default() };
     let mut producer = client.transactional_producer("teller", config).await.expect("initialized");
     transfer(&mut producer, 1).await.commit().await.expect("committed");
+    broker.ok(&["topic", "create", "input", "--partitions", "1"]);
+    let plain = client.producer(Default::default()).expect("a producer");
+    plain.send("input", Some(0), Record::value("unread")).await.expect("queued").await.expect("acked");
 
     // Transfer 2 is open at the cut. The flush waits for it, and it is committed afterwards.
     let open = transfer(&mut producer, 2).await;
@@ -88,6 +91,14 @@ async fn a_consistent_restore_has_each_transfer_whole_or_not_at_all() {
             status["progress"].as_str().is_some_and(|text| text.contains("open transaction"))
         });
     });
+    // Kafka Streams deletes the records of its repartition topics that it has processed since the cut.
+    block_in_place(|| {
+        until("the input is offloaded", || {
+            let listed = document(&broker.ok(&["cluster", "recovery-point", "--json"]));
+            listed["progress"].as_str().is_some_and(|text| text.contains("partitions left: 2"))
+        });
+    });
+    client.admin().delete_records("input", 0, Some(1)).await.expect("deleted");
     open.commit().await.expect("committed");
     ok(block_in_place(|| flush.expect("starts").wait_with_output()).expect("ends"), &["flush"]);
 
@@ -114,6 +125,7 @@ async fn a_consistent_restore_has_each_transfer_whole_or_not_at_all() {
     let mut restored = Standalone::open(folder, &store).await;
     assert_eq!([values(&restored, "debit"), values(&restored, "credit")], ["1", "1"]);
     assert_eq!(committed(&restored).await, [1]);
+    assert_eq!(values(&restored, "input"), "unread");
 
     // A second restore has everything that was flushed, and nothing that the first one dropped.
     let client = connect(&restored).await;

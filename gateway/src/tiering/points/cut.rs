@@ -47,7 +47,10 @@ impl Points {
         let _ = self.ask(CutAction::Hold, &coordinators, Duration::ZERO).await;
         let state = read?;
         cut.on_metadata(Leaders::of(&self.metadata().await?)).map_err(|retry| self.explain(retry))?;
-        let (partitions, groups) = cut.finish();
+        let (mut partitions, groups) = cut.finish();
+        for one in &mut partitions {
+            one.log_start = state.partition(PartitionId(one.partition)).map_or(0, |record| record.log_start);
+        }
         Ok(Taken { at, state, partitions, groups })
     }
 

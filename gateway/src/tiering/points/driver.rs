@@ -25,6 +25,9 @@ const RETRY_MAX: Duration = Duration::from_secs(10);
 const ROLLS_PER_TICK: usize = 500;
 /// A roll that the metadata does not show after this time is requested again.
 const ROLL_AGAIN: Duration = Duration::from_secs(5);
+/// Cuts per point if records are deleted before they are offloaded. The last one is written anyway, so that a topic with very
+/// short retention cannot stop all points; a restore then reports the missing range.
+const CUTS_MAX: u32 = 3;
 /// A flush whose client has not asked for this long is abandoned.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -104,9 +107,13 @@ impl Driver<'_> {
             while !self.is_due(since) {
                 tokio::time::sleep(TICK).await;
             }
-            let (number, taken) = self.cut().await;
-            self.offload(&taken.partitions).await;
-            self.write(number, taken).await;
+            for attempt in 1..=CUTS_MAX {
+                let (number, taken) = self.cut().await;
+                if self.offload(&taken.partitions).await || attempt == CUTS_MAX {
+                    self.write(number, taken).await;
+                    break;
+                }
+            }
         }
     }
 
@@ -145,16 +152,17 @@ impl Driver<'_> {
         }
     }
 
-    /// Returns when all records before the cut are in the bucket.
-    async fn offload(&mut self, cuts: &[PartitionCut]) {
+    /// Returns when all records before the cut are in the bucket or deleted. False: some were deleted first.
+    async fn offload(&mut self, cuts: &[PartitionCut]) -> bool {
         let (mut pending, mut asked): (Vec<&PartitionCut>, HashMap<PartitionId, Instant>) =
             (cuts.iter().collect(), HashMap::new());
-        let began = Instant::now();
+        let (began, mut is_whole) = (Instant::now(), true);
         self.rolled = began;
         loop {
             let state = self.points.gateway.cluster.view.read(State::clone);
             let (mut open, mut local) = (Vec::new(), Vec::new());
             pending.retain(|cut| {
+                is_whole &= !cut.lost_a_segment(&state);
                 match cut.pending_in::<AllRules>(&state) {
                     Some(Pending::Roll) => open.push(PartitionId(cut.partition)),
                     Some(Pending::Offload) => local.push(PartitionId(cut.partition)),
@@ -162,7 +170,7 @@ impl Driver<'_> {
                 }
                 true
             });
-            let Some(first) = pending.first() else { return };
+            let Some(first) = pending.first() else { return is_whole };
             self.waits_for(format!(
                 "the offload of {}{} (partitions left: {})",
                 name(&state, PartitionId(first.partition)),
@@ -201,14 +209,8 @@ impl Driver<'_> {
     }
 
     async fn write(&mut self, number: u64, taken: Taken) {
-        let Taken { at, state, mut partitions, groups } = taken;
+        let Taken { at, state, partitions, groups } = taken;
         let gateway = &self.points.gateway;
-        gateway.cluster.view.read(|now| {
-            for cut in &mut partitions {
-                let log_start = now.partition(PartitionId(cut.partition)).map_or(0, |record| record.log_start);
-                cut.log_start = log_start.min(cut.end);
-            }
-        });
         let incarnation = state.cluster().map_or(0, |cluster| cluster.incarnation);
         let name = PointName { incarnation, revision: state.revision(), taken: at };
         let credentials = self.points.key.as_ref().and_then(|key| key.seal(&state)).unwrap_or_default();
