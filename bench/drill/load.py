@@ -8,6 +8,7 @@
 
 import contextlib
 import itertools
+import queue
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -44,6 +45,26 @@ class Ack:
 
     def __str__(self) -> str:
         return f"{self.topic}/{self.partition} at offset {self.offset}"
+
+
+def bounded(call: Callable[[], None]) -> None:
+    """Fails a call that overruns its timeout: after all brokers were down, `send_offsets_to_transaction` can block forever."""
+    outcome: queue.Queue[KafkaException | None] = queue.Queue()
+
+    def run() -> None:
+        try:
+            call()
+            outcome.put(None)
+        except KafkaException as error:
+            outcome.put(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    try:
+        error = outcome.get(timeout=3 * CALL_TIMEOUT)
+    except queue.Empty:
+        error = KafkaException(KafkaError(KafkaError._FATAL, "librdkafka did not return from a transactional call", fatal=True))
+    if error:
+        raise error
 
 
 class Load:
@@ -171,10 +192,12 @@ class Load:
     def retry(self, call: Callable[[], None]) -> None:
         while True:
             try:
-                return call()
+                return bounded(call)
             except KafkaException as error:
                 if self.abandoned or not error.args[0].retriable():
                     raise
+                with (self.cluster.drill.directory / "retries.log").open("a") as log:
+                    log.write(f"{self.cluster.drill.elapsed():.1f} s  {error.args[0]}\n")
 
     def bill(self) -> None:
         def committed(error: KafkaError | None, partitions: list[TopicPartition]) -> None:
