@@ -155,6 +155,7 @@ impl Consumer {
     }
 
     /// Continues an assigned partition at `to`, and discards what was read ahead.
+    #[allow(clippy::result_large_err, reason = "the same error type as the other methods; a seek is rare")]
     pub fn seek(&mut self, partition: &TopicPartition, to: Start) -> Result<(), ConsumerError> {
         let assigned = self.assigned.remove(partition).ok_or_else(|| ConsumerError::NotAssigned(partition.clone()))?;
         self.returned.take_if(|(processed, _)| Arc::ptr_eq(processed, &assigned.processed));
