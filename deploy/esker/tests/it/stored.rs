@@ -92,7 +92,37 @@ async fn data_of_earlier_releases_opens_whole_and_takes_more() {
             let words = ["consume", topic, "--partition", "0", "--from", &format!("offset:{end}"), "--to-end"];
             assert_eq!(broker.ok(&words), b"more\n", "{topic} goes on at {end}");
         }
+        for (topic, count) in held["deleted"].as_object().into_iter().flatten() {
+            broker.ok(&["topic", "undelete", topic]);
+            assert_eq!(documents(&broker.ok(&[&["consume", topic], &READ[..]].concat())).len(), *count, "{topic}");
+        }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_points_of_earlier_releases_restore_every_offloaded_topic() {
+    let mut restored = 0;
+    for (folder, held) in archives().iter().map(|archive| unpack(archive)) {
+        if held["has_recovery_point"] != true {
+            continue;
+        }
+        let old = folder.path().join("old");
+        std::fs::rename(folder.path().join("data"), &old).expect("renamed");
+        let (url, data) = (format!("file://{}/objects", old.display()), folder.path().join("data"));
+        let data = data.to_string_lossy();
+        let args =
+            ["recover", "--consistent", "--probe-timeout", "0s", "--give-up-bookies", "--from", &url, "--data", &data];
+        ok(Command::new(ESKER).args(args).output().expect("starts"), &args);
+        let broker = Standalone::open(folder, &["--object-store", &url]).await;
+        for (topic, records) in held["records"].as_object().expect("by topic") {
+            if held["settings"][topic]["esker.offload"] != "false" {
+                let now = documents(&broker.ok(&[&["consume", topic, "--skip-lost"], &READ[..]].concat()));
+                says_the_same(&in_order(records.as_array().expect("a list")), &in_order(&now), topic);
+            }
+        }
+        restored += 1;
+    }
+    assert!(restored > 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,14 +19,14 @@ import urllib.request
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 TOPICS: dict[str, tuple[int, dict[str, str]]] = {
     "orders": (3, {"segment.bytes": "8192", "max.message.bytes": "2000000"}),
     "events": (2, {"message.timestamp.type": "LogAppendTime", "retention.ms": "864000000000", "segment.bytes": "2048"}),
     # Never closed: read from the journals alone.
     "open": (1, {"esker.offload": "false"}),
-    "table": (1, {"cleanup.policy": "compact"}),
+    "table": (1, {"cleanup.policy": "compact", "esker.deletion.protection": "true"}),
     # Compacted but for its end, where no key comes twice.
     "balances": (1, {"cleanup.policy": "compact", "segment.bytes": "4096", "min.cleanable.dirty.ratio": "0.01"}),
     # Written in transactions, of which every third was taken back.
@@ -97,6 +97,10 @@ def fill(kafka: str) -> None:
         producer.produce("shelf", f"{i} ".encode() * 20, account)
         if i % 100 == 99:
             producer.flush(30)
+    # A century, so that the deleted topic is still in its grace period whenever the archive is opened.
+    grace = ConfigEntry("esker.topic.undelete.ms", "3153600000000", incremental_operation=AlterConfigOpType.SET)
+    for done in admin.incremental_alter_configs([ConfigResource("broker", "", incremental_configs=[grace])]).values():
+        done.result(20)
     for done in admin.delete_topics(["deleted"]).values():
         done.result(20)
     for protocol in ("classic", "consumer"):
@@ -174,7 +178,10 @@ def main() -> None:
             passes = -1.0
             while passes != (passes := compactions(http)):
                 time.sleep(15)
+            subprocess.run([esker, "cluster", "flush"], env=environment, check=True)
             held = {
+                "deleted": {"deleted": len(CODECS)},
+                "has_recovery_point": True,
                 "settings": {topic: config for topic, (_, config) in TOPICS.items()},
                 "records": {
                     topic: ask("consume", topic, "--from", "earliest", "--to-end", "--format", "json") for topic in TOPICS
