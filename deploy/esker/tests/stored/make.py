@@ -10,6 +10,7 @@ import hashlib
 import json
 import os
 import socket
+import struct
 import subprocess
 import sys
 import tarfile
@@ -19,7 +20,7 @@ import urllib.request
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
+from confluent_kafka.admin import AdminClient, NewTopic
 
 TOPICS: dict[str, tuple[int, dict[str, str]]] = {
     "orders": (3, {"segment.bytes": "8192", "max.message.bytes": "2000000"}),
@@ -64,6 +65,21 @@ def incompressible(seed: str, length: int) -> bytes:
     return b"".join(hashlib.sha256(f"{seed} {i}".encode()).hexdigest().encode() for i in range(length // 64))
 
 
+def set_cluster_default(kafka: str, key: str, value: str) -> None:
+    """IncrementalAlterConfigs version 0 for the broker with an empty name, which librdkafka cannot send."""
+
+    def text(string: str) -> bytes:
+        return struct.pack(">h", len(string)) + string.encode()
+
+    header = struct.pack(">hhi", 44, 0, 1) + text("make")
+    request = header + struct.pack(">ib", 1, 4) + text("") + struct.pack(">i", 1) + text(key) + b"\0" + text(value) + b"\0"
+    host, port = kafka.split(":")
+    with socket.create_connection((host, int(port)), 20) as connection:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        (error,) = struct.unpack(">16xh", connection.makefile("rb").read(18))
+    assert error == 0, f"{key}: error {error}"
+
+
 def fill(kafka: str) -> None:
     admin = AdminClient({"bootstrap.servers": kafka})
     topics = [NewTopic(name, count, -1, config=config) for name, (count, config) in TOPICS.items()]
@@ -98,9 +114,7 @@ def fill(kafka: str) -> None:
         if i % 100 == 99:
             producer.flush(30)
     # A century, so that the deleted topic is still in its grace period whenever the archive is opened.
-    grace = ConfigEntry("esker.topic.undelete.ms", "3153600000000", incremental_operation=AlterConfigOpType.SET)
-    for done in admin.incremental_alter_configs([ConfigResource("broker", "", incremental_configs=[grace])]).values():
-        done.result(20)
+    set_cluster_default(kafka, "esker.topic.undelete.ms", "3153600000000")
     for done in admin.delete_topics(["deleted"]).values():
         done.result(20)
     for protocol in ("classic", "consumer"):
