@@ -3,7 +3,7 @@
 use esker_bookie_core::bookie::{BookieState, FileUse, ReadPlan};
 use esker_bookie_core::journal::gc::{GcDecision, GcFacts, SegmentFact};
 use esker_bookie_core::wire::Read;
-use esker_metadata_core::{Command, ReportBookie, State, gc};
+use esker_metadata_core::{Change, Command, ReportBookie, State, gc};
 use esker_types::{Entry, EntryId, Rules, SegmentId};
 
 use crate::sometimes::Case;
@@ -56,8 +56,11 @@ impl<R: Rules> World<R> {
         let (instance, now) = (self.bookies[b].instance, self.queue.now());
         let local: Vec<SegmentId> = state.segment_ids().collect();
         let amnesia = now < self.objects.amnesia_until;
-        let nothing = State::default();
-        let known = if amnesia { &nothing } else { &self.metadata.state };
+        // The cluster's record stays: without it, every verdict is to keep.
+        let all = &self.metadata.state;
+        let cluster = || all.rows().filter(|row| matches!(row, Change::Cluster(_)));
+        let forgetful = amnesia.then(|| State::from_rows(all.revision(), all.wall(), cluster()));
+        let known = forgetful.as_ref().unwrap_or(all);
         let facts = local.iter().map(|segment| (*segment, fact(gc::verdict(known, instance, *segment))));
         let facts = GcFacts { incarnation: self.incarnation(), segments: facts.collect() };
         match self.bookies[b].gc.decide(now, &local, &facts) {
