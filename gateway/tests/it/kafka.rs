@@ -370,6 +370,22 @@ async fn producers_go_on_counting_where_their_topic_was_made_anew() {
     }
 }
 
+/// As after a topic was recreated twice, with another leader in between.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_redirected_batch_that_never_returns_does_not_stop_its_producer() {
+    let world = world(1, ONE, &["gateway-1"]).await;
+    let mut kafka = Kafka::connect(&world, "gateway-1").await;
+    let id = kafka.producer_id().await.producer_id;
+    let of = |base_sequence| {
+        batch(Compression::None, 1, &["a"], Some(ProducerStamp { id, epoch: 0, base_sequence })).into_bytes()
+    };
+    assert_eq!(kafka.produce(9, "again", 0, of(1)).await.error_code, code::UNKNOWN_TOPIC_OR_PARTITION);
+    kafka.create("again", 1, &[]).await;
+    for expected in [code::NOT_LEADER_OR_FOLLOWER, code::NOT_LEADER_OR_FOLLOWER, code::NONE] {
+        assert_eq!(kafka.produce(9, "again", 0, of(2)).await.error_code, expected);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pipelined_requests_are_answered_in_order_and_acks_0_not_at_all() {
     let world = world(1, ONE, &["gateway-1"]).await;

@@ -3,6 +3,9 @@
 //! The oldest may begin with any number where nobody knows its producer: where a topic was made anew under its name, clients go
 //! on counting, and brokers of Kafka's let them. Those let everybody: then a batch that is refused for a moment comes again
 //! behind its successor, and that is out of order for good. So who is not the oldest must wait for its turn.
+//!
+//! A rejected batch may never return on this connection, because the client stored it at another gateway. Clients retry their oldest
+//! batch first, so a batch that keeps returning without its predecessors becomes the oldest.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -13,10 +16,12 @@ use parking_lot::Mutex;
 const LINES_MAX: usize = 10_000;
 /// Batches of one producer in one partition. Clients have five under way at most; older ones they gave up.
 const BATCHES_MAX: usize = 16;
+/// One retry proves nothing: a client may requeue its rejected batches in any order.
+const RETRIES_ALONE: u8 = 2;
 
 #[derive(Debug, Default)]
 pub struct Lineup {
-    lines: Mutex<HashMap<Line, VecDeque<Number>>>,
+    lines: Mutex<HashMap<Line, VecDeque<Waiting>>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -32,12 +37,23 @@ struct Number {
     sequence: i32,
 }
 
+#[derive(Debug)]
+struct Waiting {
+    number: Number,
+    /// Since any earlier batch last arrived.
+    retries: u8,
+    /// The client was told to look for the partition elsewhere.
+    redirected: bool,
+}
+
 /// A batch among those of its producer.
 #[derive(Debug)]
 pub struct Queued {
     line: Line,
     number: Number,
     pub oldest: bool,
+    /// The oldest was redirected, so a retry of this one may take its place.
+    pub waits: bool,
 }
 
 impl Lineup {
@@ -48,24 +64,42 @@ impl Lineup {
         let number = Number { epoch: header.producer_epoch, sequence: header.base_sequence };
         let mut lines = self.lines.lock();
         if lines.len() >= LINES_MAX && !lines.contains_key(&line) {
-            return Some(Queued { line, number, oldest: false });
+            return Some(Queued { line, number, oldest: false, waits: false });
         }
         let waiting = lines.entry(line.clone()).or_default();
         // With a new epoch all that was under way comes again under new numbers.
-        waiting.retain(|other| other.epoch == number.epoch);
-        if !waiting.contains(&number) {
-            waiting.truncate(BATCHES_MAX - 1);
-            waiting.push_back(number);
+        waiting.retain(|other| other.number.epoch == number.epoch);
+        match waiting.iter().position(|other| other.number == number) {
+            Some(at) => {
+                waiting.range_mut(at + 1..).for_each(|later| later.retries = 0);
+                waiting[at].retries = waiting[at].retries.saturating_add(1);
+                waiting[at].redirected = false;
+                if waiting[at].retries >= RETRIES_ALONE && waiting[0].redirected {
+                    waiting.drain(..at);
+                }
+            }
+            None => {
+                waiting.truncate(BATCHES_MAX - 1);
+                waiting.push_back(Waiting { number, retries: 0, redirected: false });
+            }
         }
-        let oldest = waiting.front() == Some(&number);
-        Some(Queued { line, number, oldest })
+        let oldest = waiting.front().is_some_and(|first| first.number == number);
+        let waits = waiting.front().is_some_and(|first| first.redirected);
+        Some(Queued { line, number, oldest, waits })
+    }
+
+    /// The batch was rejected because its partition is not here.
+    pub fn redirected(&self, batch: &Queued) {
+        let mut lines = self.lines.lock();
+        let waiting = lines.get_mut(&batch.line).into_iter().flatten();
+        waiting.filter(|other| other.number == batch.number).for_each(|other| other.redirected = true);
     }
 
     /// The batch is stored. What was before it will not come any more.
     pub fn stored(&self, batch: &Queued) {
         let mut lines = self.lines.lock();
         let Some(waiting) = lines.get_mut(&batch.line) else { return };
-        if let Some(at) = waiting.iter().position(|number| *number == batch.number) {
+        if let Some(at) = waiting.iter().position(|other| other.number == batch.number) {
             waiting.drain(..=at);
         }
         if waiting.is_empty() {
@@ -100,6 +134,20 @@ mod tests {
         assert!(enter(&lineup, "t", 1, 1, 0).oldest, "a new epoch begins anew");
         lineup.stored(&b);
         assert!(!enter(&lineup, "t", 1, 1, 1).oldest, "what is over changes nothing");
+    }
+
+    #[test]
+    fn a_batch_that_was_stored_elsewhere_does_not_hold_up_its_successors() {
+        let lineup = Lineup::default();
+        let oldest = |number| enter(&lineup, "t", 1, 0, number).oldest;
+        // While 50 keeps returning, the others wait.
+        for _ in 0..4 {
+            lineup.redirected(&enter(&lineup, "t", 1, 0, 50));
+            assert_eq!([100, 105].map(oldest), [false, false]);
+        }
+        assert_eq!([100, 105].map(oldest), [true, false]);
+        // Nor does a batch give way that may still be stored here.
+        assert_eq!([105; 4].map(oldest), [false; 4]);
     }
 
     #[test]

@@ -82,6 +82,10 @@ pub enum Finished {
     Failed,
 }
 
+/// After these errors a client may store the batch at another gateway.
+const REDIRECTS: [i16; 4] =
+    [code::NOT_LEADER_OR_FOLLOWER, code::UNKNOWN_TOPIC_OR_PARTITION, code::UNKNOWN_TOPIC_ID, code::REQUEST_TIMED_OUT];
+
 /// Hands all batches of a request to their shards.
 pub async fn begin(session: &Session, request: produce::Request, call: &Call) -> Pending {
     let arrived = Instant::now();
@@ -172,8 +176,11 @@ impl Pending {
         let (mut responses, mut leaders, mut failed) = (Vec::with_capacity(self.topics.len()), BTreeSet::new(), false);
         for PendingTopic { name, id: topic_id, partitions } in self.topics {
             let mut partition_responses = Vec::with_capacity(partitions.len());
-            for partition in partitions {
-                let mut answer = settle(session, &self.counters, partition, self.until).await;
+            for PendingPartition { index, state, queued } in partitions {
+                let mut answer = settle(session, &self.counters, (index, state), queued.as_ref(), self.until).await;
+                if let Some(queued) = queued.filter(|_| REDIRECTS.contains(&answer.error_code)) {
+                    session.lineup.redirected(&queued);
+                }
                 if answer.error_code == code::INVALID_TXN_STATE && version >= KNOWS_ABORTABLE {
                     answer.error_code = code::TRANSACTION_ABORTABLE;
                 }
@@ -204,10 +211,10 @@ impl Pending {
 async fn settle(
     session: &Session,
     client: &Counters,
-    partition: PendingPartition,
+    (index, state): (i32, State),
+    queued: Option<&Queued>,
     until: tokio::time::Instant,
 ) -> produce::Partition {
-    let PendingPartition { index, state, queued } = partition;
     let (handle, submitted) = match state {
         State::Submitted { handle, submitted } => (handle, submitted),
         State::Refused { error_code, message, records, partition } => {
@@ -230,7 +237,7 @@ async fn settle(
     };
     match outcome {
         Ok(completed) => {
-            queued.iter().for_each(|queued| session.lineup.stored(queued));
+            queued.into_iter().for_each(|queued| session.lineup.stored(queued));
             handle.counters(&session.gateway().telemetry.usage).taken(Door::Kafka, submitted.amount);
             client.taken(Door::Kafka, submitted.amount);
             produce::Partition {
@@ -240,6 +247,11 @@ async fn settle(
                 log_start_offset: handle.news().log_start,
                 ..Default::default()
             }
+        }
+        // UNKNOWN_PRODUCER_ID would be fatal to a client that has no earlier batch left.
+        Err(refusal) if refusal.code == ErrorCode::UnknownProducer && queued.is_some_and(|queued| queued.waits) => {
+            let message = "an earlier batch of this producer was rejected on this connection: retry".to_owned();
+            refused(session, index, code::NOT_LEADER_OR_FOLLOWER, message, None)
         }
         Err(refusal) => produce::Partition {
             // Java's producers go on after UNKNOWN_PRODUCER_ID only if they are told where the log starts.
