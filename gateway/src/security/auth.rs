@@ -1,5 +1,5 @@
-//! Who asks, and whether they may. The decision itself is metadata's; every door and every call asks it by
-//! [`Security::allows`](super::Security::allows), and nothing is looked up for whoever may not know of it.
+//! Principals and resources. Every listener authorizes a request with [`Security::allows`](super::Security::allows) before it looks
+//! the resource up.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

@@ -7,9 +7,11 @@ use std::cell::RefCell;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Instant;
 
 use esker_threads::Bulk;
+use parking_lot::RwLock;
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -130,11 +132,50 @@ pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// Starts connections' tasks in their lanes, and all else as quinn would. Timers and sockets stay with the usual runtime.
 pub struct Lanes {
     bulk: Arc<Bulk>,
+    /// Whether the usual runtime has begun to shut down.
+    stopped: Arc<RwLock<bool>>,
+    _watch: AbortOnDropHandle<()>,
+}
+
+/// A runtime drops its tasks before it stops its timers.
+struct SetOnDrop(Arc<RwLock<bool>>);
+
+impl Drop for SetOnDrop {
+    fn drop(&mut self) {
+        *self.0.write() = true;
+    }
+}
+
+/// Replay threads can outlive the usual runtime. Polling one of its timers then would panic while quinn holds the connection's lock,
+/// and the next destructor would abort the process.
+#[derive(Debug)]
+struct Timer {
+    timer: Pin<Box<dyn AsyncTimer>>,
+    stopped: Arc<RwLock<bool>>,
+}
+
+impl AsyncTimer for Timer {
+    fn reset(mut self: Pin<&mut Self>, at: Instant) {
+        self.timer.as_mut().reset(at);
+    }
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let Self { timer, stopped } = self.get_mut();
+        // Held during the poll, so that the shutdown waits for it.
+        let stopped = stopped.read();
+        if *stopped { Poll::Pending } else { timer.as_mut().poll(context) }
+    }
 }
 
 impl Lanes {
     pub fn new(bulk: Arc<Bulk>) -> Self {
-        Self { bulk }
+        let stopped = Arc::new(RwLock::new(false));
+        let guard = SetOnDrop(stopped.clone());
+        let watch = bulk.usual().spawn(async move {
+            let _guard = guard;
+            std::future::pending().await
+        });
+        Self { bulk, stopped, _watch: AbortOnDropHandle::new(watch) }
     }
 }
 
@@ -147,7 +188,7 @@ impl std::fmt::Debug for Lanes {
 impl Runtime for Lanes {
     fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
         let _usual = self.bulk.usual().enter();
-        TokioRuntime.new_timer(at)
+        Box::pin(Timer { timer: TokioRuntime.new_timer(at), stopped: self.stopped.clone() })
     }
 
     fn spawn(&self, task: Task) {
@@ -208,6 +249,17 @@ mod tests {
         told(&mut gives_way, true).await;
         drop(replay);
         told(&mut gives_way, false).await;
+    }
+
+    #[test]
+    fn a_timer_that_outlives_its_runtime_stays_pending() {
+        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
+        let lanes = runtime.block_on(async { Lanes::new(Bulk::for_replays(Some(1))) });
+        let mut timer = lanes.new_timer(Instant::now());
+        runtime.block_on(std::future::poll_fn(|context| timer.as_mut().poll(context)));
+        drop(runtime);
+        timer.as_mut().reset(Instant::now());
+        assert!(timer.as_mut().poll(&mut Context::from_waker(std::task::Waker::noop())).is_pending());
     }
 
     #[tokio::test]
