@@ -188,20 +188,24 @@ fn print(plan: &Plan, json: bool) -> Result<()> {
     if json {
         let range = |range: &LostRange| json!([range.from, range.to]);
         let ranges = |ranges: &[LostRange]| ranges.iter().map(range).collect::<Vec<_>>();
-        let partitions: Vec<_> = plan
-            .partitions
-            .iter()
-            .map(|Outcome { topic, index, partition, report }| {
-                json!({ "topic": topic.name, "partition": index, "id": partition.0, "log_start": report.log_start,
+        // A deleted topic can share its name with a live one, and programs look `partitions` up by name.
+        let listed = |deleted: bool| -> Vec<_> {
+            plan.partitions
+                .iter()
+                .filter(|outcome| outcome.topic.trashed.is_some() == deleted)
+                .map(|Outcome { topic, index, partition, report }| {
+                    json!({ "topic": topic.name, "partition": index, "id": partition.0, "log_start": report.log_start,
                     "in_bucket_to": report.in_bucket_to, "known_to": report.known_to, "open_from": report.open_from,
                     "missing": ranges(&report.missing), "retired": report.retired.as_ref().map(range),
-                    "goes_on_at": report.goes_on_at, "deleted": topic.trashed.is_some(),
+                    "goes_on_at": report.goes_on_at,
                     "segments": report.segments, "newer_segments": report.newer })
-            })
-            .collect();
+                })
+                .collect()
+        };
         let strange: Vec<_> = plan.strange.iter().map(|(id, n)| json!({ "id": id.0, "objects": n })).collect();
         let report = json!({ "cluster_id": cluster.id.to_string(), "incarnation": plan.incarnation,
-            "backup": plan.backup.to_string(), "taken_ms": plan.taken.0, "partitions": partitions,
+            "backup": plan.backup.to_string(), "taken_ms": plan.taken.0, "partitions": listed(false),
+            "deleted_partitions": listed(true),
             "unknown_partitions": strange, "given_up": plan.bookies,
             "lives_without_backup": plan.lives_without_backup, "notes": plan.notes,
             "read_only": plan.state.is_read_only() });

@@ -112,6 +112,24 @@ fn pages_superseded(broker: &Standalone) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_reports_a_deleted_topic_apart_from_its_successor() {
+    let bucket = temporary();
+    let broker = start(temporary(), &bucket).await;
+    broker.ok(&["topic", "create", "t"]);
+    produce(&broker, "t", 0..1);
+    broker.ok(&["topic", "delete", "t"]);
+    for topic in ["t", "marker"] {
+        broker.ok(&["topic", "create", topic]);
+    }
+    backed_up(&url(&bucket), "marker");
+    let report = documents(ok(recover(&bucket, &temporary(), &["--dry-run", "--json"]), &["recover"])).remove(0);
+    for list in ["partitions", "deleted_partitions"] {
+        let named = report[list].as_array().expect("a list").iter().filter(|row| row["topic"] == "t");
+        assert_eq!(named.count(), 1, "{list}: {report}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_topic_deleted_during_a_transaction_returns_after_a_crash() {
     let mut broker = Standalone::start(&[]).await;
     broker.ok(&["topic", "create", "t", "--config", "esker.deletion.protection=true"]);

@@ -32,11 +32,15 @@ impl Report<'_> {
         let complete = self.partitions.iter().all(|one| one.report.lost.is_empty() && !one.report.jumped);
         if json {
             let strange: Vec<Value> = strange.map(|(id, objects)| json!({ "id": id.0, "objects": objects })).collect();
-            let partitions: Vec<Value> = self.partitions.iter().map(|one| self.as_json(one)).collect();
+            let listed = |deleted: bool| -> Vec<Value> {
+                let chosen = self.partitions.iter().filter(|one| self.state.is_trashed(one.record.topic) == deleted);
+                chosen.map(|one| self.as_json(one)).collect()
+            };
             println!(
                 "{}",
                 json!({ "cluster_id": cluster.id.to_string(), "incarnation": incarnation, "source": origin,
-                    "revision": backup.revision, "taken_ms": source.wall().0, "complete": complete, "partitions": partitions,
+                    "revision": backup.revision, "taken_ms": source.wall().0, "complete": complete, "partitions": listed(false),
+                    "deleted_partitions": listed(true),
                     "adopted_bookies": adopted, "given_up": lost, "lost_and_found": unknown,
                     "unknown_partitions": strange, "notes": self.notes() })
             );
