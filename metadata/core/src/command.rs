@@ -13,6 +13,7 @@ use esker_types::{
 
 pub use self::batch::CommandBatch;
 use crate::change::Change;
+use crate::queues::{CreateSubscription, DeleteSubscription, ResetSubscription};
 use crate::read_only::FollowSource;
 use crate::records::{
     Cleaned, CredentialRecord, GatewayAddresses, Mechanism, NodeRef, ObjectPlace, QuotaFor, QuotaKind, Rate, RootPlace,
@@ -504,6 +505,9 @@ crate::union! {
         52 Pin(Pin),
         53 Unpin(Unpin),
         60 Restore(Restore),
+        70 CreateSubscription(CreateSubscription),
+        71 DeleteSubscription(DeleteSubscription),
+        72 ResetSubscription(ResetSubscription),
         61 TrashTopic(TrashTopic),
         62 UndeleteTopic(UndeleteTopic),
         63 PurgeTopic(PurgeTopic),
@@ -559,6 +563,9 @@ impl Command {
             Self::Pin(_) => "pin",
             Self::Unpin(_) => "unpin",
             Self::Restore(_) => "restore",
+            Self::CreateSubscription(_) => "create-subscription",
+            Self::DeleteSubscription(_) => "delete-subscription",
+            Self::ResetSubscription(_) => "reset-subscription",
             Self::TrashTopic(_) => "trash-topic",
             Self::UndeleteTopic(_) => "undelete-topic",
             Self::PurgeTopic(_) => "purge-topic",

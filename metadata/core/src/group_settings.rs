@@ -1,5 +1,7 @@
 //! Settings of consumer groups by Kafka's names.
 
+pub mod queues;
+
 use std::collections::BTreeSet;
 
 use esker_types::ErrorCode;
@@ -28,15 +30,18 @@ impl GroupSettings {
             let (place, bounds) = match name.as_str() {
                 SESSION_TIMEOUT => (&mut new.consumer_session_timeout_ms, SESSION_TIMEOUT_MS),
                 HEARTBEAT_INTERVAL => (&mut new.consumer_heartbeat_interval_ms, HEARTBEAT_INTERVAL_MS),
+                other if queues::is_setting(other) => {
+                    new.set_queue(other, value.as_deref())?;
+                    continue;
+                }
                 other => {
                     let other: String = other.chars().take(64).collect();
-                    return Err(invalid(format!(
-                        "there is no group setting {other:?}: there are {HEARTBEAT_INTERVAL} and {SESSION_TIMEOUT}"
-                    )));
+                    return Err(invalid(format!("there is no group setting {other:?}")));
                 }
             };
             *place = value.as_deref().map(|value| number(name, value, bounds)).transpose()?;
         }
+        new.check_queues()?;
         match (new.consumer_session_timeout_ms, new.consumer_heartbeat_interval_ms) {
             (Some(session), Some(heartbeat)) if heartbeat >= session => Err(invalid(format!(
                 "{HEARTBEAT_INTERVAL} {heartbeat} must be shorter than {SESSION_TIMEOUT} {session}"
@@ -87,7 +92,10 @@ mod tests {
             &[(HEARTBEAT_INTERVAL, Some("-1"))],
             &[(SESSION_TIMEOUT, Some("6000")), (HEARTBEAT_INTERVAL, Some("6000"))],
             &[(SESSION_TIMEOUT, Some("7000")), (SESSION_TIMEOUT, Some("8000"))],
-            &[("share.session.timeout.ms", Some("50000"))],
+            &[("streams.session.timeout.ms", Some("50000"))],
+            &[(queues::SHARE_HEARTBEAT_INTERVAL, Some("50000"))],
+            &[(queues::MODE, Some("sorted"))],
+            &[(queues::DEAD_LETTER_TOPIC, Some("__consumer_offsets"))],
         ] {
             let reject = with(list).expect_err("refused");
             assert_eq!(reject.code, ErrorCode::InvalidConfig);

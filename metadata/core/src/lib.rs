@@ -19,6 +19,7 @@ pub mod index;
 mod placement;
 pub mod plan;
 mod query;
+pub mod queues;
 pub mod read_only;
 mod records;
 mod repair;

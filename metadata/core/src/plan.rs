@@ -44,11 +44,20 @@ pub fn expire_and_assign_by(state: &State, dead: &[SessionId], weight: impl Fn(P
     };
     let mut weights: BTreeMap<GatewayId, u64> = targets.keys().map(|id| (*id, 0)).collect();
     let mut orphans = Vec::new();
-    for partition in state.partitions() {
+    for partition in state.placed_partitions() {
         if !lives(partition) {
             orphans.push(partition);
         } else if let Some(sum) = partition.owner.as_ref().and_then(|owner| weights.get_mut(&owner.gateway)) {
             *sum = sum.saturating_add(weight(partition.id));
+        }
+    }
+    // A state partition goes to the leader of its data partition. If that has none either, its assignment moves both.
+    let followers = state.state_topics().flat_map(|topic| &topic.partitions).filter_map(|id| state.partition(*id));
+    for follower in followers.filter(|follower| !lives(follower)) {
+        let leader = state.data_partition(follower).and_then(|data| data.owner.as_ref());
+        if let Some(leader) = leader.filter(|leader| targets.get(&leader.gateway) == Some(&leader.session)) {
+            let session = leader.session;
+            commands.push(Assign { partition: follower.id, expect_epoch: follower.epoch, session }.into());
         }
     }
     orphans.sort_by_cached_key(|partition| (partition.open.is_none(), Reverse(weight(partition.id)), partition.id));
@@ -68,7 +77,7 @@ pub fn expire_and_assign_by(state: &State, dead: &[SessionId], weight: impl Fn(P
 pub fn rebalance(state: &State) -> Vec<Move> {
     let targets = targets(state, &BTreeSet::new());
     let mut owned: BTreeMap<GatewayId, Vec<&PartitionRecord>> = targets.keys().map(|id| (*id, Vec::new())).collect();
-    for partition in state.partitions() {
+    for partition in state.placed_partitions() {
         if let Some(owner) = partition.owner.as_ref().filter(|owner| state.session(owner.session).is_some()) {
             owned.entry(owner.gateway).or_default().push(partition);
         }

@@ -3,7 +3,8 @@
 
 mod cleanup;
 mod compaction;
-mod kept;
+pub mod forwarding;
+pub(crate) mod kept;
 mod shown;
 
 use std::collections::BTreeSet;
@@ -219,6 +220,7 @@ fn set(new: &mut TopicSettings, asked: &mut Asked, change: &Setting, cluster: Qu
         "esker.ack.quorum" => asked.ack = Some(quorum_part(name, value)?.unwrap_or(cluster.ack)),
         "min.insync.replicas" => new.min_insync_replicas = quorum_part(name, value)?,
         TIMESTAMP_AFTER => new.timestamp_after_max_ms = number(name, value, (0, TIMESTAMP_AFTER_MAX_MS))?,
+        _ if forwarding::is_setting(name) => kept::put(&mut new.kept, name, forwarding::parse(name, value)?),
         _ => match kept::find(name) {
             Some(kept) => kept::put(&mut new.kept, name, value.map(|value| kept.parse(value)).transpose()?),
             None => {

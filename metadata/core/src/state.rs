@@ -36,6 +36,8 @@ pub struct State {
     names: BTreeMap<String, TopicId>,
     /// Derived from `topics`: deleted topics in their grace period. They are not in `names`.
     trashed: BTreeSet<TopicId>,
+    /// Derived from `topics`: the state topic of each data topic that has one.
+    followers: BTreeMap<TopicId, TopicId>,
     partitions: BTreeMap<PartitionId, Arc<PartitionRecord>>,
     segments: BTreeMap<SegmentId, Arc<ClosedSegment>>,
     /// Derived from `segments`: the rows of those that bookies have under another name, by that.
@@ -112,6 +114,15 @@ impl State {
     /// In order of names, without deleted topics.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicRecord>> {
         self.names.values().filter_map(|id| self.topics.get(id))
+    }
+
+    /// See [`crate::queues`].
+    pub fn state_topic(&self, data: TopicId) -> Option<&Arc<TopicRecord>> {
+        self.topics.get(self.followers.get(&data)?)
+    }
+
+    pub fn state_topics(&self) -> impl Iterator<Item = &Arc<TopicRecord>> {
+        self.followers.values().filter_map(|id| self.topics.get(id))
     }
 
     /// None: the group has no settings of its own.
@@ -405,6 +416,9 @@ impl State {
 
     /// The name of a deleted topic can belong to another topic.
     fn unindex_topic(&mut self, old: &TopicRecord) {
+        if let Some(follows) = &old.follows {
+            self.followers.remove(&follows.topic);
+        }
         if !self.trashed.remove(&old.id) {
             self.names.remove(&old.name);
         }
@@ -421,6 +435,7 @@ impl State {
                 if let Some(old) = put_row(sum, 2, &mut self.topics, row.id, row) {
                     self.unindex_topic(&old);
                 }
+                self.followers.extend(row.follows.iter().map(|follows| (follows.topic, row.id)));
                 match row.trashed {
                     None => _ = self.names.insert(row.name.clone(), row.id),
                     Some(_) => _ = self.trashed.insert(row.id),

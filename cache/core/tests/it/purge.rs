@@ -23,7 +23,15 @@ fn born() -> State {
     let topics = (1..=TOPICS).flat_map(|n| {
         let (id, partition) = (TopicId([n; 16]), PartitionId(n.into()));
         let (name, settings) = (format!("t{n}"), TopicSettings::new(quorum));
-        let topic = TopicRecord { id, name, partitions: vec![partition], settings, internal: false, trashed: None };
+        let topic = TopicRecord {
+            id,
+            name,
+            partitions: vec![partition],
+            settings,
+            internal: false,
+            trashed: None,
+            follows: None,
+        };
         [Change::Topic(topic.into()), Change::Partition(PartitionRecord::born(partition, id, 0, 0).into())]
     });
     State::from_rows(1, WallMs(0), state.rows().chain(topics))

@@ -92,6 +92,7 @@ impl Lost {
             settings: TopicSettings { retention_ms: Some(77), ..settings },
             internal: false,
             trashed: None,
+            follows: None,
         };
         let settings = GroupSettings { consumer_session_timeout_ms: Some(9_000), ..GroupSettings::NONE };
         let mut brokers = BrokerRecord::new(CLUSTER_WIDE);
@@ -364,6 +365,7 @@ async fn what_a_recovery_gives_up_is_said() {
         settings,
         internal: true,
         trashed: None,
+        follows: None,
     };
     let bookie = |id: u64, name: &str, instance| BookieRecord {
         id: BookieId(id),

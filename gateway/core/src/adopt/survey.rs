@@ -109,6 +109,7 @@ impl Survey {
                 settings: settings.clone(),
                 internal: false,
                 trashed: None,
+                follows: None,
             };
             let partition = PartitionRecord::born(id, topic.id, 0, cluster.incarnation);
             [Change::Topic(Arc::new(topic)), Change::Partition(Arc::new(partition))]

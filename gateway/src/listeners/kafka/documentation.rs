@@ -44,7 +44,7 @@ const FILE: &str = "Set in the gateway's configuration file.";
 const BIRTH: &str = "Set when the cluster was bootstrapped.";
 
 /// In the order of names.
-const ALL: [(&str, Type, &str); 71] = [
+const ALL: &[(&str, Type, &str)] = &[
     ("auto.create.topics.enable", Boolean, BIRTH),
     ("background.threads", Int, THREADS),
     ("cleanup.policy", List, CLEANED),
@@ -57,8 +57,12 @@ const ALL: [(&str, Type, &str); 71] = [
     ("consumer.session.timeout.ms", Int, "A member that sends no heartbeat for this long is removed from the group."),
     ("default.replication.factor", Int, BIRTH),
     ("delete.retention.ms", Long, TOMBSTONES),
+    ("errors.deadletterqueue.group.enable", Boolean, "If true, subscriptions can write dead letters to this topic."),
     ("esker.ack.quorum", Int, "Number of bookies that must fsync a record before it is acknowledged."),
+    ("esker.check.topic", Text, "Topic to which a timer topic copies prepared records that are still undecided."),
     ("esker.deletion.protection", Boolean, "If true, requests to delete the topic are rejected."),
+    ("esker.forward.delays.ms", List, "Delay before each retry through this timer topic. Then comes a dead letter."),
+    ("esker.forward.to", Text, "Makes this a timer topic: each record is forwarded to the named topic when it is due."),
     ("esker.offload", Boolean, "Whether closed segments are offloaded to the bucket, if the cluster has one."),
     (
         "esker.topic.undelete.ms",

@@ -5,6 +5,8 @@ use esker_types::ErrorCode;
 use super::Tx;
 use crate::change::{Change, GroupKey};
 use crate::command::AlterGroup;
+use crate::group_settings::queues;
+use crate::queues::QUEUES_VERSION;
 use crate::records::{GroupRecord, GroupSettings};
 use crate::reply::{CommandResult, Reject, Reply};
 
@@ -19,6 +21,9 @@ impl Tx<'_> {
         if c.name.is_empty() || c.name.len() > GROUP_NAME_MAX {
             let reason = format!("a group with settings must have a name of 1 to {GROUP_NAME_MAX} bytes");
             return Err(Reject::new(ErrorCode::InvalidGroupId, reason));
+        }
+        if let Some(setting) = c.settings.iter().find(|setting| queues::is_setting(&setting.name)) {
+            self.since(QUEUES_VERSION, &format!("{} needs", setting.name))?;
         }
         let old = self.state.group(&c.name).map_or(GroupSettings::NONE, |group| group.settings.clone());
         let settings = old.with(&c.settings)?;

@@ -10,6 +10,7 @@ mod group;
 mod node;
 mod objects;
 mod ownership;
+mod queues;
 mod quota;
 mod read_only;
 mod recovery_point;
@@ -104,6 +105,9 @@ impl Tx<'_> {
             Command::UndeleteTopic(c) => self.undelete_topic(c),
             Command::PurgeTopic(c) => self.purge_topic::<R>(c),
             Command::FollowSource(c) => self.follow_source(c),
+            Command::CreateSubscription(c) => self.create_subscription(c),
+            Command::DeleteSubscription(c) => self.delete_subscription(c),
+            Command::ResetSubscription(c) => self.reset_subscription(c),
             Command::AlterGroup(c) => self.alter_group(c),
             Command::AlterBroker(c) => self.alter_broker(c),
             Command::SetRecoveryPoint(c) => self.set_recovery_point(c),
@@ -163,6 +167,9 @@ impl Tx<'_> {
     fn knows(&self, settings: &[Setting], is_new: fn(&str) -> bool) -> Result<(), Reject> {
         if let Some(setting) = settings.iter().find(|setting| crate::trash::is_setting(&setting.name)) {
             self.since(crate::trash::UNDELETE_VERSION, &format!("{} needs", setting.name))?;
+        }
+        if let Some(setting) = settings.iter().find(|setting| settings::forwarding::is_setting(&setting.name)) {
+            self.since(crate::queues::QUEUES_VERSION, &format!("{} needs", setting.name))?;
         }
         let new = settings.iter().find(|setting| is_new(&setting.name));
         new.map_or(Ok(()), |setting| self.since(settings::KEPT_SINCE, &format!("{} needs", setting.name)))

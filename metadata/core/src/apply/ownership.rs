@@ -15,9 +15,14 @@ impl Tx<'_> {
         let mut partition = self.partition_at(c.partition, c.expect_epoch)?;
         let owner = self.target(c.session)?;
         let epoch = next_epoch(&partition)?;
+        self.check_follows(&partition, &owner)?;
+        let follower = self.following(&partition, &owner)?;
         partition.epoch = epoch;
         partition.owner = Some(owner);
         self.put(Arc::new(partition));
+        if let Some(follower) = follower {
+            self.put(Arc::new(follower));
+        }
         Ok(Reply::Epoch(EpochReply { epoch }))
     }
 
@@ -71,6 +76,8 @@ impl Tx<'_> {
         let partition = self.partition_at(c.partition, c.epoch)?;
         let owner = self.target(c.to_session)?;
         let epoch = next_epoch(&partition)?;
+        self.check_follows(&partition, &owner)?;
+        let follower = self.following(&partition, &owner)?;
         let (mut partition, segment) = match &c.close {
             Some(close) => self.closed::<R>(partition, close)?,
             None => match &partition.open {
@@ -91,6 +98,9 @@ impl Tx<'_> {
         match &c.close {
             Some(close) => self.put_closed(partition, segment, close),
             None => self.put(Arc::new(partition)),
+        }
+        if let Some(follower) = follower {
+            self.put(Arc::new(follower));
         }
         Ok(Reply::Epoch(EpochReply { epoch }))
     }
@@ -149,7 +159,7 @@ fn install(partition: &mut PartitionRecord, next: OpenSegment) {
     partition.open = Some(next);
 }
 
-fn next_epoch(partition: &PartitionRecord) -> Result<Epoch, Reject> {
+pub(super) fn next_epoch(partition: &PartitionRecord) -> Result<Epoch, Reject> {
     partition.epoch.next().ok_or_else(|| {
         Reject::new(
             ErrorCode::Internal,

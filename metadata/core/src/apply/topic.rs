@@ -42,14 +42,23 @@ impl Tx<'_> {
         self.takes(settings.max_message_bytes)?;
         self.cleans(&settings)?;
         self.check_compaction_lags(&c.settings, &settings)?;
+        self.check_timers(&c.name, c.internal, &settings)?;
         self.check_bookies(settings.quorum)?;
         if c.validate_only {
             return Ok(Reply::Topic(TopicReply { topic: c.id, partitions: Vec::new() }));
         }
         let partitions = self.make_partitions(c.id, 0, count)?;
-        let topic =
-            TopicRecord { id: c.id, name: c.name.clone(), partitions, settings, internal: c.internal, trashed: None };
+        let topic = TopicRecord {
+            id: c.id,
+            name: c.name.clone(),
+            partitions,
+            settings,
+            internal: c.internal,
+            trashed: None,
+            follows: None,
+        };
         let answer = reply(&topic);
+        self.follow_topic(&topic)?;
         self.put(Arc::new(topic));
         Ok(answer)
     }
@@ -62,6 +71,7 @@ impl Tx<'_> {
         self.takes(settings.max_message_bytes)?;
         self.cleans(&settings)?;
         self.check_compaction_lags(&c.settings, &settings)?;
+        self.check_timers(&topic.name, topic.internal, &settings)?;
         let only_quorum = TopicSettings {
             quorum: settings.quorum,
             min_insync_replicas: settings.min_insync_replicas,
@@ -78,6 +88,7 @@ impl Tx<'_> {
         let answer = reply(&topic);
         if !c.validate_only && settings != topic.settings {
             topic.settings = settings;
+            self.follow_topic(&topic)?;
             self.put(Arc::new(topic));
         }
         Ok(answer)
@@ -96,6 +107,7 @@ impl Tx<'_> {
         check_count(c.total)?;
         if !c.validate_only && c.total > now {
             topic.partitions.extend(self.make_partitions(topic.id, now, c.total)?);
+            self.follow_topic(&topic)?;
             self.put(Arc::new(topic.clone()));
         }
         Ok(reply(&topic))
@@ -123,6 +135,9 @@ impl Tx<'_> {
     }
 
     pub(super) fn remove_topic(&mut self, topic: &TopicRecord) {
+        if let Some(state_topic) = self.state.state_topic(topic.id).cloned() {
+            self.remove_topic(&state_topic);
+        }
         self.put(crate::Change::TopicGone(TopicKey { id: topic.id }));
         for id in &topic.partitions {
             self.delete_partition(topic.id, *id);
@@ -146,7 +161,7 @@ impl Tx<'_> {
         self.put(Arc::new(DeletedPartition { id, topic, deleted: self.state.wall(), incarnation, revision }));
     }
 
-    fn make_partitions(&mut self, topic: TopicId, from: u32, to: u32) -> Result<Vec<PartitionId>, Reject> {
+    pub(super) fn make_partitions(&mut self, topic: TopicId, from: u32, to: u32) -> Result<Vec<PartitionId>, Reject> {
         let first = self.take_ids(|cluster| &mut cluster.next_partition, u64::from(to - from))?;
         let incarnation = self.cluster().incarnation;
         let mut ids = Vec::new();
@@ -175,7 +190,7 @@ impl Tx<'_> {
         }
     }
 
-    fn topic(&self, id: TopicId) -> Result<TopicRecord, Reject> {
+    pub(super) fn topic(&self, id: TopicId) -> Result<TopicRecord, Reject> {
         match self.state.live_topic(id) {
             Some(topic) => Ok(TopicRecord::clone(topic)),
             None => Err(Reject::new(ErrorCode::UnknownTopicId, format!("there is no topic {id}"))),

@@ -146,7 +146,7 @@ impl Balancer {
     fn places(&self, now: Time, state: &State, targets: &Targets) -> Vec<Place> {
         let some_are_new = targets.keys().any(|gateway| self.is_new(now, *gateway));
         let rests = |id: PartitionId| !some_are_new && self.moved.contains_key(&id);
-        let owned = state.partitions().filter_map(|partition| {
+        let owned = state.placed_partitions().filter_map(|partition| {
             let owner = partition.owner.as_ref().filter(|owner| state.session(owner.session).is_some())?;
             Some((owner.gateway, partition.id))
         });
@@ -218,7 +218,7 @@ fn percent(usage: f64) -> u32 {
 
 fn counts(state: &State, targets: &Targets) -> BTreeMap<GatewayId, usize> {
     let mut counts: BTreeMap<GatewayId, usize> = targets.keys().map(|id| (*id, 0)).collect();
-    for owner in state.partitions().filter_map(|partition| partition.owner.as_ref()) {
+    for owner in state.placed_partitions().filter_map(|partition| partition.owner.as_ref()) {
         if let Some(count) = counts.get_mut(&owner.gateway).filter(|_| state.session(owner.session).is_some()) {
             *count += 1;
         }

@@ -43,7 +43,7 @@ pub fn spread_topics(state: &State, targets: &Targets, moves: &mut [Move], is_ne
 /// Topics that are being written come first, and among them the small ones, which one misplaced partition skews most.
 fn topics<'a>(state: &'a State, except: &BTreeSet<PartitionId>) -> Vec<Leaders<'a>> {
     let mut by_id: BTreeMap<TopicId, Leaders<'a>> = BTreeMap::new();
-    for partition in state.partitions().filter(|partition| !except.contains(&partition.id)) {
+    for partition in state.placed_partitions().filter(|partition| !except.contains(&partition.id)) {
         if let Some(owner) = partition.owner.as_ref().filter(|owner| state.session(owner.session).is_some()) {
             by_id.entry(partition.topic).or_default().entry(owner.gateway).or_default().push(partition);
         }

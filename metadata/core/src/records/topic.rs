@@ -1,5 +1,6 @@
 use esker_types::{PartitionId, Quorum, TopicId, WallMs};
 
+use crate::queues::Follows;
 use crate::wire::Chosen;
 
 crate::codes! {
@@ -81,6 +82,8 @@ crate::messages! {
         5 internal: bool = [bool],
         /// Set while the topic is deleted and can be undeleted. Its name is free meanwhile.
         50 trashed: Option<Trashed> = [message, optional],
+        /// Set on a state topic.
+        70 follows: Option<Follows> = [message, optional],
     }
 
     /// One deletion of a topic.

@@ -99,7 +99,7 @@ impl Kept {
 }
 
 /// Puts a value in its place in the order of names; None takes it away.
-pub(super) fn put(all: &mut Vec<KeptText>, name: &str, value: Option<String>) {
+pub(crate) fn put(all: &mut Vec<KeptText>, name: &str, value: Option<String>) {
     let found = all.binary_search_by(|kept| kept.name.as_str().cmp(name));
     match (found, value) {
         (Ok(at), Some(value)) => all[at].value = value,
@@ -109,7 +109,7 @@ pub(super) fn put(all: &mut Vec<KeptText>, name: &str, value: Option<String>) {
     }
 }
 
-pub(super) fn chosen<'a>(all: &'a [KeptText], name: &str) -> Option<&'a str> {
+pub(crate) fn chosen<'a>(all: &'a [KeptText], name: &str) -> Option<&'a str> {
     all.iter().find(|kept| kept.name == name).map(|kept| kept.value.as_str())
 }
 

@@ -54,7 +54,7 @@ impl SettingValue {
 
     /// A default of something that only Kafka's tools know: of no use to a person.
     pub fn is_idle(&self) -> bool {
-        self.is_default() && kept::find(self.name).is_some()
+        self.is_default() && (kept::find(self.name).is_some() || super::forwarding::is_setting(self.name))
     }
 }
 
@@ -136,6 +136,7 @@ impl TopicSettings {
             length("segment.ms", e.segment_ms, self.segment_ms, SEGMENT_MS_SHOWN),
         ];
         all.extend(KEPT.iter().filter_map(|kept| self.describe_kept(kept, e.offload)));
+        all.extend(self.describe_forwarding());
         all.sort_by_key(|shown| shown.name);
         all
     }

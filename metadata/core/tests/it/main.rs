@@ -15,6 +15,7 @@ mod nodes;
 mod objects;
 mod ownership;
 mod plan;
+mod queues;
 mod quotas;
 mod random;
 mod read_only;

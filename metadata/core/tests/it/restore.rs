@@ -91,7 +91,16 @@ fn large() -> State {
         let settings = TopicSettings::new(Quorum { write: 1, ack: 1 });
         let name = format!("topic-{i}");
         rows.push(Change::Topic(
-            TopicRecord { id: topic, name, partitions: vec![id], settings, internal: false, trashed: None }.into(),
+            TopicRecord {
+                id: topic,
+                name,
+                partitions: vec![id],
+                settings,
+                internal: false,
+                trashed: None,
+                follows: None,
+            }
+            .into(),
         ));
     }
     let cluster = LATER.cluster(world.state.cluster().expect("born"));
@@ -131,6 +140,7 @@ fn a_cluster_that_lives_and_a_part_of_another_restore_are_refused() {
         settings: TopicSettings::new(Quorum { write: 1, ack: 1 }),
         internal: false,
         trashed: None,
+        follows: None,
     };
     let foreign = State::from_rows(0, WallMs(0), [Change::Topic(foreign.into())]);
     let first = restore_commands(&foreign).remove(0);
