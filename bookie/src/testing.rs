@@ -195,6 +195,7 @@ impl Bench {
 pub fn entry(segment: SegmentId, number: EntryId, payload_len: usize) -> Entry {
     let payload: Vec<u8> = (0..payload_len).map(|i| (i as u64 * 31 + number * 7 + segment.n) as u8).collect();
     let header = EntryHeader {
+        origin: esker_types::Origin::Local,
         kind: EntryKind::Data,
         segment,
         seg_epoch: Epoch(1),

@@ -139,6 +139,7 @@ pub fn entry_bytes(segment: SegmentId, entry: u64) -> Bytes {
     let len = (seed % 97) as usize;
     let payload: Vec<u8> = (0..len).map(|i| (seed as usize * 13 + i * 7) as u8).collect();
     let header = EntryHeader {
+        origin: esker_types::Origin::Local,
         kind: EntryKind::Data,
         segment,
         seg_epoch: Epoch(1),

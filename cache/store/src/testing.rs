@@ -65,6 +65,7 @@ pub fn segment_of(
     for entry in 0..entries {
         let payload = payload(entry, offset);
         let header = EntryHeader {
+            origin: esker_types::Origin::Local,
             kind: EntryKind::Data,
             segment,
             seg_epoch: Epoch(1),

@@ -19,6 +19,7 @@ use crate::stream::{FrameReader, write_frame};
 
 mod fetched;
 mod history;
+mod last_batch;
 mod pushed;
 
 pub use fetched::{Fetched, FetchedRecords};
@@ -104,6 +105,8 @@ pub struct Reader {
     /// Of the last push, not yet handed out.
     pushed: Option<Pushed>,
     uncommitted: bool,
+    /// Markers and empty batches are returned too.
+    every_batch: bool,
     lost: Vec<OffsetRange>,
     backoff: Backoff,
     /// Since when there is no stream.
@@ -145,6 +148,7 @@ impl Client {
             direct: None,
             pushed: None,
             uncommitted: false,
+            every_batch: false,
             lost: Vec::new(),
             backoff: Backoff::new(u64::from(partition)),
             trouble_since: None,
@@ -253,11 +257,11 @@ impl Reader {
             self.next = Some(end);
             let (batch, first) = match piece {
                 Piece::Records(batch) => {
-                    let first = next.max(batch.header().base_offset);
+                    let first = next.max(batch.header().base_offset).min(end);
                     (batch, first)
                 }
                 // Whoever reads up to the high watermark has to hear that it is reached.
-                Piece::Passed(batch) if end == self.high_watermark => (batch, end),
+                Piece::Passed(batch) if end == self.high_watermark || self.every_batch => (batch, end),
                 Piece::Passed(_) => continue,
             };
             return Some(Ok(Fetched { batch, first, end, limits: self.config.decode }));

@@ -16,6 +16,7 @@ mod copies;
 pub mod gc;
 pub mod group_settings;
 pub mod index;
+pub mod mirror;
 mod placement;
 pub mod plan;
 mod query;

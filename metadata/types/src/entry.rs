@@ -1,13 +1,14 @@
 //! The entry: what one ADD carries, and the unit in which bookies store, fence and serve.
 //!
 //! ```text
-//! byte  0 magic u32        4 version u8     5 kind u8       6 reserved u16
+//! byte  0 magic u32        4 version u8     5 kind u8       6 flags u16
 //!       8 partition u64   16 n u64         24 seg_epoch u32 28 count u32
 //!      32 entry u64       40 base_offset i64 48 max_ts i64  56 snap u64
 //!      64 len u32         68 payload_crc u32 72 chain u64   80 header_crc u32   84 payload...
 //! ```
 //! All numbers are little-endian. `chain` = XXH3-64(previous entry's chain, bytes 0..72); the chain of the last
 //! entry is the segment's digest. `header_crc` = CRC-32C of bytes 0..80. The same bytes go to every copy.
+//! The version is 2 if a flag is set, else 1.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -16,6 +17,8 @@ use crate::ids::{EntryId, Epoch, Offset, PartitionId, SegmentId};
 
 pub const ENTRY_MAGIC: u32 = 0x4b53_4531; // "1ESK" on disk
 pub const ENTRY_VERSION: u8 = 1;
+/// The version of an entry with flags.
+const FLAGGED_VERSION: u8 = 2;
 pub const ENTRY_HEADER_LEN: usize = 84;
 /// Chain value before entry 0.
 pub const CHAIN_START: u64 = 0;
@@ -45,9 +48,33 @@ impl EntryKind {
     }
 }
 
+/// The flags of an entry: FOREIGN (1) and ABORTED (2). Only data entries have any, from `cluster.version` 10 on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[repr(u16)]
+pub enum Origin {
+    /// Written by this cluster's producers, or by compaction.
+    #[default]
+    Local = 0,
+    /// Mirrored from another cluster. Offsets may be missing between its batches, and it leaves no producer state (M3).
+    Foreign = 1,
+    /// Also mirrored, and all its batches belong to aborted transactions.
+    ForeignAborted = 3,
+}
+
+impl Origin {
+    pub fn is_foreign(self) -> bool {
+        self != Self::Local
+    }
+
+    pub fn is_aborted(self) -> bool {
+        self == Self::ForeignAborted
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryHeader {
     pub kind: EntryKind,
+    pub origin: Origin,
     pub segment: SegmentId,
     /// Epoch under which the segment was opened. Not the epoch of the request that carries the entry.
     pub seg_epoch: Epoch,
@@ -109,9 +136,9 @@ impl EntryHeader {
         let mut out = [0u8; 72];
         let mut to = &mut out[..];
         to.put_u32_le(ENTRY_MAGIC);
-        to.put_u8(ENTRY_VERSION);
+        to.put_u8(if self.origin.is_foreign() { FLAGGED_VERSION } else { ENTRY_VERSION });
         to.put_u8(self.kind as u8);
-        to.put_u16_le(0);
+        to.put_u16_le(self.origin as u16);
         to.put_u64_le(self.segment.partition.0);
         to.put_u64_le(self.segment.n);
         to.put_u32_le(self.seg_epoch.0);
@@ -136,10 +163,15 @@ impl EntryHeader {
         if u32_at(0) != ENTRY_MAGIC || u32_at(80) != checksum::crc32c(&raw[..80]) {
             return Err(EntryError::Header);
         }
-        if raw[4] != ENTRY_VERSION {
-            return Err(EntryError::Version(raw[4]));
-        }
+        let origin = match (raw[4], raw[5] == EntryKind::Data as u8, u16::from_le_bytes([raw[6], raw[7]])) {
+            (ENTRY_VERSION, ..) => Origin::Local,
+            (FLAGGED_VERSION, true, 1) => Origin::Foreign,
+            (FLAGGED_VERSION, true, 3) => Origin::ForeignAborted,
+            (FLAGGED_VERSION, ..) => return Err(EntryError::Header),
+            (version, ..) => return Err(EntryError::Version(version)),
+        };
         let header = Self {
+            origin,
             kind: EntryKind::from_byte(raw[5]).ok_or(EntryError::Header)?,
             segment: SegmentId { partition: PartitionId(u64_at(8)), n: u64_at(16) },
             seg_epoch: Epoch(u32_at(24)),
@@ -224,6 +256,7 @@ mod tests {
         let payload = b"twelve bytes";
         let header = EntryHeader {
             kind: EntryKind::Data,
+            origin: Origin::Local,
             segment: SegmentId::new(3, 9),
             seg_epoch: Epoch(4),
             entry: 17,
@@ -248,6 +281,29 @@ mod tests {
     fn golden_bytes() {
         let hex: String = sample().bytes[..ENTRY_HEADER_LEN].iter().map(|b| format!("{b:02x}")).collect();
         assert_eq!(hex, GOLDEN, "the format is frozen: a change is a new version, not a new golden value");
+    }
+
+    #[test]
+    fn flags_take_version_2_and_are_chained() {
+        let plain = sample();
+        for (origin, bytes) in [(Origin::Foreign, [2, 0, 1, 0]), (Origin::ForeignAborted, [2, 0, 3, 0])] {
+            let entry = Entry::assemble(EntryHeader { origin, ..plain.header }.sealed(77), &plain.payload());
+            assert_eq!((&entry.bytes[4..8], &entry.bytes[8..72]), (&bytes[..], &plain.bytes[8..72]));
+            assert_ne!(entry.header.chain, plain.header.chain);
+            assert_eq!(entry.moved_to(SegmentId::new(3, 11), 5).header.origin, origin);
+            assert_eq!(Entry::parse(entry.bytes.clone()), Ok(entry));
+        }
+        let decode = |bytes: [u8; 4]| {
+            let mut raw = plain.header.encode();
+            raw[4..8].copy_from_slice(&bytes);
+            let crc = checksum::crc32c(&raw[..80]);
+            raw[80..].copy_from_slice(&crc.to_le_bytes());
+            EntryHeader::decode(&raw)
+        };
+        for bytes in [[2, 0, 0, 0], [2, 0, 2, 0], [2, 0, 1, 1], [2, 1, 1, 0]] {
+            assert_eq!(decode(bytes), Err(EntryError::Header), "{bytes:?}");
+        }
+        assert_eq!(decode([3, 0, 1, 0]), Err(EntryError::Version(3)));
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub mod zones;
 
 pub use clock::{AgeClock, Clocks, LeaderClock, SteadyClock};
 pub use condition::{ConditionInfo, Severity};
-pub use entry::{Entry, EntryHeader, EntryKind};
+pub use entry::{Entry, EntryHeader, EntryKind, Origin};
 pub use error::{ErrorClass, ErrorCode};
 pub use frame::{Frame, FrameError, FrameLimits};
 pub use hello::{Hello, Role};

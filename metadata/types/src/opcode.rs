@@ -15,6 +15,8 @@ pub const ABOUT: u16 = 5;
 pub mod client {
     pub const PRODUCE_OPEN: u16 = 100;
     pub const PRODUCE: u16 = 101;
+    pub const MIRROR_OPEN: u16 = 102;
+    pub const MIRROR_APPEND: u16 = 103;
     pub const READ_OPEN: u16 = 110;
     pub const READ_BATCHES: u16 = 111;
     pub const CALL_METADATA: u16 = 120;
@@ -46,6 +48,11 @@ pub mod client {
     pub const CALL_DELETE_GROUP: u16 = 171;
     pub const CALL_VALIDATE_CREATE_TOPIC: u16 = 172;
     pub const CALL_VALIDATE_ALTER_TOPIC: u16 = 173;
+    pub const CALL_CREATE_MIRROR: u16 = 174;
+    pub const CALL_SET_MIRROR: u16 = 175;
+    pub const CALL_LIST_MIRRORS: u16 = 176;
+    pub const CALL_DESCRIBE_MIRROR: u16 = 177;
+    pub const CALL_MIRROR_OFFSETS: u16 = 178;
     pub const CALL_PLAN_FORCE_CLOSE: u16 = 140;
     pub const CALL_FORGET_NODE: u16 = 141;
     pub const CALL_USAGE: u16 = 142;

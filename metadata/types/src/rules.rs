@@ -100,6 +100,24 @@ pub enum Rule {
     AbortsOutliveLoss,
     /// R32: no transaction stays open across the offset jump of a restore or a force-close.
     LossEndsTransactions,
+    /// M1: a mirror append names the end that it continues.
+    MirrorNamesEnd,
+    /// M2: a mirror copies only batches below the source's last stable offset.
+    MirrorCopiesDecided,
+    /// M2: the outcome of a batch comes from the source's list of aborted transactions, not from markers.
+    MirrorOutcomeFromList,
+    /// M3: mirrored entries leave no producer state, also in replay.
+    ForeignLeavesNoState,
+    /// M4: a leader takes mirrored or produced batches, never both in one state.
+    MirrorOrProducers,
+    /// M5: the source's end is read after the fence, with no transaction open.
+    MirrorEndAfterFence,
+    /// M6: the last record is compared after each change of the source's leader.
+    MirrorComparesLast,
+    /// M7: a mirrored group offset is at most the end of the mirrored records.
+    MirroredOffsetsClamped,
+    /// M7: a mirrored group offset never replaces a local commit.
+    LocalCommitsStay,
     /// R65: a cut starts only when no commit is waiting for its markers.
     CutWaitsForMarkers,
     /// R65: a cut is discarded if a commit was decided while it was taken.

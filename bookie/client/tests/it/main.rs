@@ -109,6 +109,7 @@ impl World {
 fn entry(number: u64) -> Entry {
     let payload = vec![number as u8; 100];
     let header = EntryHeader {
+        origin: esker_types::Origin::Local,
         kind: EntryKind::Data,
         segment: SEGMENT,
         seg_epoch: EPOCH,

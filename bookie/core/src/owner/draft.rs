@@ -3,12 +3,13 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use esker_types::checksum::{crc32c, crc32c_combine};
 use esker_types::entry::{ENTRY_HEADER_LEN, NO_SNAPSHOT};
-use esker_types::{Entry, EntryHeader, EntryId, EntryKind, Epoch, Offset, SegmentId};
+use esker_types::{Entry, EntryHeader, EntryId, EntryKind, Epoch, Offset, Origin, SegmentId};
 
 /// Payload and facts of an entry that is being put together.
 #[derive(Clone, Debug)]
 pub struct Draft {
     pub kind: EntryKind,
+    pub origin: Origin,
     pub base_offset: Offset,
     /// Offsets used up; 0 unless `kind` is `Data`.
     pub count: u32,
@@ -27,8 +28,18 @@ impl Draft {
     pub fn new(kind: EntryKind, base_offset: Offset, payload_bytes: usize) -> Self {
         let mut buffer = BytesMut::with_capacity(ENTRY_HEADER_LEN + payload_bytes);
         buffer.put_bytes(0, ENTRY_HEADER_LEN);
-        let (first_ts, max_ts) = (-1, -1);
-        Self { kind, base_offset, count: 0, first_ts, max_ts, snap: NO_SNAPSHOT, payload_crc: crc32c(b""), buffer }
+        let (origin, first_ts, max_ts) = (Origin::Local, -1, -1);
+        Self {
+            kind,
+            origin,
+            base_offset,
+            count: 0,
+            first_ts,
+            max_ts,
+            snap: NO_SNAPSHOT,
+            payload_crc: crc32c(b""),
+            buffer,
+        }
     }
 
     /// Adds a piece whose CRC-32C nobody knows yet.
@@ -59,12 +70,13 @@ impl Draft {
         let payload: Bytes = entry.payload();
         let mut draft = Self::new(header.kind, header.base_offset, payload.len());
         draft.put_summed(&payload, header.payload_crc);
-        Self { count: header.count, first_ts, max_ts: header.max_ts, ..draft }
+        Self { origin: header.origin, count: header.count, first_ts, max_ts: header.max_ts, ..draft }
     }
 
     pub(super) fn seal(mut self, segment: SegmentId, seg_epoch: Epoch, entry: EntryId, chain: u64) -> Entry {
         let header = EntryHeader {
             kind: self.kind,
+            origin: self.origin,
             segment,
             seg_epoch,
             entry,
@@ -91,12 +103,13 @@ mod tests {
         let mut draft = Draft::new(EntryKind::Data, 40, 8);
         draft.put(b"abcd");
         draft.put_summed(b"efgh", crc32c(b"efgh"));
-        (draft.count, draft.max_ts) = (3, 9);
+        (draft.origin, draft.count, draft.max_ts) = (Origin::ForeignAborted, 3, 9);
         let entry = draft.seal(SegmentId::new(1, 2), Epoch(3), 7, 11);
         assert_eq!(Entry::parse(entry.bytes.clone()), Ok(entry.clone()));
         assert!(entry.header.follows(11));
         let again = Draft::again(&entry, 5).seal(SegmentId::new(1, 3), Epoch(4), 1, 0);
         assert_eq!(Entry::parse(again.bytes.clone()).map(|e| e.payload()), Ok(entry.payload()));
         assert_eq!((again.header.base_offset, again.header.count, again.header.max_ts), (40, 3, 9));
+        assert_eq!(again.header.origin, Origin::ForeignAborted);
     }
 }

@@ -106,6 +106,7 @@ impl Rewriter {
 
     fn seal(&mut self, kind: EntryKind, payload: &[u8], snap: EntryId) {
         let header = EntryHeader {
+            origin: esker_types::Origin::Local,
             kind,
             segment: self.segment,
             seg_epoch: self.seg_epoch,

@@ -166,6 +166,7 @@ impl<R: Rules> World<R> {
         let (mut chain, mut from, mut entries) = (CHAIN_START, base_offset, Vec::new());
         for (number, (to, payload)) in payloads.iter().enumerate() {
             let header = EntryHeader {
+                origin: esker_types::Origin::Local,
                 kind: if number == 0 { EntryKind::Snapshot } else { EntryKind::Data },
                 segment,
                 seg_epoch: Epoch(2),

@@ -29,6 +29,7 @@ fn born() -> State {
             partitions: vec![partition],
             settings,
             internal: false,
+            mirror: None,
             trashed: None,
             follows: None,
         };

@@ -53,6 +53,7 @@ pub fn segment(n: u64, base_offset: Offset, payloads: &[Vec<u8>]) -> (SegmentFac
         let count = if i == 0 { 0 } else { 1 + (i % 4) as u32 };
         let ts = if count == 0 { -1 } else { 1_000 + i as i64 * 10 };
         let header = EntryHeader {
+            origin: esker_types::Origin::Local,
             kind: if count == 0 { EntryKind::Snapshot } else { EntryKind::Data },
             segment,
             seg_epoch: Epoch(2),

@@ -91,6 +91,7 @@ impl Lost {
             partitions: vec![PartitionId(P)],
             settings: TopicSettings { retention_ms: Some(77), ..settings },
             internal: false,
+            mirror: None,
             trashed: None,
             follows: None,
         };
@@ -364,6 +365,7 @@ async fn what_a_recovery_gives_up_is_said() {
         partitions,
         settings,
         internal: true,
+        mirror: None,
         trashed: None,
         follows: None,
     };

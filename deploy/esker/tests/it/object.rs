@@ -19,6 +19,7 @@ fn segment(n: u64, base_offset: Offset, batches: i64, compression: Compression) 
     let (mut chain, mut offset, mut entries) = (CHAIN_START, base_offset, Vec::new());
     let mut push = |kind, count: u32, max_ts, payload: &[u8], offset: &mut Offset| {
         let header = EntryHeader {
+            origin: esker_types::Origin::Local,
             kind,
             segment,
             seg_epoch: Epoch(3),

@@ -108,6 +108,7 @@ impl Survey {
                 partitions: vec![id],
                 settings: settings.clone(),
                 internal: false,
+                mirror: None,
                 trashed: None,
                 follows: None,
             };

@@ -7,6 +7,7 @@ mod cluster;
 mod copies;
 mod forget;
 mod group;
+mod mirror;
 mod node;
 mod objects;
 mod ownership;
@@ -145,6 +146,9 @@ impl Tx<'_> {
             Command::Pin(c) => self.pin(c),
             Command::Unpin(c) => self.unpin(c),
             Command::Restore(c) => self.restore(c),
+            Command::CreateMirror(c) => self.create_mirror(c),
+            Command::SetMirror(c) => self.set_mirror(c),
+            Command::NoteMirrored(c) => self.note_mirrored(c),
         }
     }
 

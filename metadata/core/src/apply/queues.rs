@@ -190,7 +190,7 @@ impl Tx<'_> {
         };
         let partitions = self.make_partitions(id, 0, topic.partitions.len() as u32)?;
         let name = format!("{STATE_TOPIC_PREFIX}{}", topic.id);
-        Ok(TopicRecord { id, name, partitions, settings, internal: true, trashed: None, follows: None })
+        Ok(TopicRecord { id, name, partitions, settings, internal: true, trashed: None, follows: None, mirror: None })
     }
 
     /// A copy of the state topic, with its list of subscriptions taken out.

@@ -54,6 +54,7 @@ impl Tx<'_> {
             partitions,
             settings,
             internal: c.internal,
+            mirror: None,
             trashed: None,
             follows: None,
         };
@@ -107,6 +108,7 @@ impl Tx<'_> {
         check_count(c.total)?;
         if !c.validate_only && c.total > now {
             topic.partitions.extend(self.make_partitions(topic.id, now, c.total)?);
+            self.inherit_mirror(&topic, &topic.partitions[now as usize..]);
             self.follow_topic(&topic)?;
             self.put(Arc::new(topic.clone()));
         }

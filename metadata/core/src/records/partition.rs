@@ -84,6 +84,8 @@ crate::messages! {
         /// Passes of compaction over segments that are on bookies alone, in order, at most [`super::PASSES_MAX`]. Where there is a
         /// manifest it has them.
         16 cleaned: Vec<Cleaned> = [message, repeated],
+        /// Set if the topic is or was a mirror.
+        80 mirror: Option<crate::mirror::PartitionMirror> = [message, optional],
     }
 
     /// What compaction left of a segment or of several. Bookies have it under an ordinal of its own.
@@ -156,6 +158,7 @@ impl PartitionRecord {
             root: None,
             pins: Vec::new(),
             cleaned: Vec::new(),
+            mirror: None,
         }
     }
 

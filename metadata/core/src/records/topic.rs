@@ -80,6 +80,8 @@ crate::messages! {
         4 settings: TopicSettings = [message, required],
         /// Made by Esker for itself.
         5 internal: bool = [bool],
+        /// Set if the topic is or was a mirror.
+        80 mirror: Option<crate::mirror::TopicMirror> = [message, optional],
         /// Set while the topic is deleted and can be undeleted. Its name is free meanwhile.
         50 trashed: Option<Trashed> = [message, optional],
         /// Set on a state topic.

@@ -97,6 +97,7 @@ fn large() -> State {
                 partitions: vec![id],
                 settings,
                 internal: false,
+                mirror: None,
                 trashed: None,
                 follows: None,
             }
@@ -139,6 +140,7 @@ fn a_cluster_that_lives_and_a_part_of_another_restore_are_refused() {
         partitions: Vec::new(),
         settings: TopicSettings::new(Quorum { write: 1, ack: 1 }),
         internal: false,
+        mirror: None,
         trashed: None,
         follows: None,
     };

@@ -68,6 +68,7 @@ fn push(entries: &mut Vec<Entry>, first: EntryHeader, values: &[u64], prologue: 
         }
     };
     let header = EntryHeader {
+        origin: esker_types::Origin::Local,
         kind,
         entry,
         snap,
@@ -83,7 +84,20 @@ fn push(entries: &mut Vec<Entry>, first: EntryHeader, values: &[u64], prologue: 
 
 fn first_header(segment: SegmentId, seg_epoch: Epoch, base_offset: Offset) -> EntryHeader {
     let (kind, entry, count, max_ts, snap, len, payload_crc, chain) = (EntryKind::Data, 0, 0, 0, 0, 0, 0, 0);
-    EntryHeader { kind, segment, seg_epoch, entry, base_offset, count, max_ts, snap, len, payload_crc, chain }
+    EntryHeader {
+        kind,
+        origin: esker_types::Origin::Local,
+        segment,
+        seg_epoch,
+        entry,
+        base_offset,
+        count,
+        max_ts,
+        snap,
+        len,
+        payload_crc,
+        chain,
+    }
 }
 
 impl Bookies for History {
