@@ -63,7 +63,7 @@ impl Ages {
                     ?ahead,
                     "system clock jumped forward; retention ignores the jump for up to 24 h; check NTP"
                 ),
-                None => tracing::info!("this machine's clock is believed again"),
+                None => tracing::info!("the system clock is stable again; retention uses it"),
             }
         }
         clocks

@@ -132,7 +132,7 @@ impl Admin {
         let birth = birth_of(&init)?;
         let born = tokio::time::timeout(FIRST_LEADER, self.give_birth(birth)).await;
         let cluster = born.map_err(|_| {
-            ErrorInfo::new(ErrorCode::TimedOutUnknown, "the voters have not elected a leader in time: ask again")
+            ErrorInfo::new(ErrorCode::TimedOutUnknown, "the voters have not elected a leader in time: retry")
         })??;
         Ok(AdminReply::Born(Born { cluster: cluster.0.to_vec() }))
     }
@@ -155,7 +155,7 @@ impl Admin {
             return Err(refuse("two of the addresses lead to the same node".to_owned()));
         }
         if !voters.contains_key(&self.me) {
-            return Err(refuse("the node that is asked must be one of the voters".to_owned()));
+            return Err(refuse("the node that receives the request must be one of the voters".to_owned()));
         }
         Ok(voters)
     }
@@ -174,7 +174,9 @@ impl Admin {
             let fresh = Pool::new(self.pool.network().clone());
             match admin::ask(&fresh, &parsed, AdminAsk::Identify(Identify {}), ASK).await {
                 Ok(AdminReply::Identity(identity)) => return Ok(identity),
-                Ok(_) => return Err(ErrorInfo::new(ErrorCode::Internal, format!("{address} answers nonsense"))),
+                Ok(_) => {
+                    return Err(ErrorInfo::new(ErrorCode::Internal, format!("unexpected response from {address}")));
+                }
                 Err(RpcError::NotSent(_)) if tokio::time::Instant::now() < until => tokio::time::sleep(REDIAL).await,
                 Err(error) => return Err(ErrorInfo::new(ErrorCode::UnknownNode, format!("{address}: {error}"))),
             }
@@ -237,7 +239,7 @@ impl Admin {
         }
         let node = Voter { name: found.name, address: add.address };
         let learning = tokio::time::timeout(CATCH_UP, self.raft.add_learner(found.node, node, true)).await;
-        let slow = |_| ErrorInfo::new(ErrorCode::TimedOutUnknown, "the new member does not catch up: ask again");
+        let slow = |_| ErrorInfo::new(ErrorCode::TimedOutUnknown, "the new member has not caught up: retry");
         learning.map_err(slow)?.map_err(|error| raft_fault(&error))?;
         let change = ChangeMembers::AddVoterIds(BTreeSet::from([found.node]));
         self.raft.change_membership(change, true).await.map_err(|error| raft_fault(&error))?;
@@ -345,5 +347,5 @@ fn internal(error: &impl std::fmt::Display) -> ErrorInfo {
 
 /// A change of the membership that failed may have been done half: asking again completes it.
 fn raft_fault(error: &impl std::fmt::Display) -> ErrorInfo {
-    ErrorInfo::new(ErrorCode::TimedOutUnknown, format!("the change may not be complete: {error}; ask again"))
+    ErrorInfo::new(ErrorCode::TimedOutUnknown, format!("the change may not be complete: {error}; retry"))
 }

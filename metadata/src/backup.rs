@@ -158,10 +158,10 @@ impl Backups {
                 plan.failures = plan.failures.saturating_add(1);
                 self.failures.send_replace(plan.failures);
                 match plan.failures {
-                    1 => tracing::info!(%error, "the metadata was not written to the bucket; it is tried again"),
+                    1 => tracing::info!(%error, "cannot back up the metadata to the bucket; retrying"),
                     // Told once, and again at long intervals: what is refused today is refused every few minutes.
                     n if n == 2 || (n >= 64 && n.is_power_of_two()) => {
-                        tracing::warn!(%error, failures = n, "the metadata is not in the bucket: see what it refuses");
+                        tracing::warn!(%error, failures = n, "cannot back up the metadata: run `esker bucket check`");
                     }
                     _ => tracing::debug!(%error, "the metadata is still not in the bucket"),
                 }
@@ -207,8 +207,8 @@ impl Backups {
     async fn claim(&self, claim: Claim) -> Result<(), Error> {
         let why = match self.store.claim(&claim).await? {
             Standing::Ours => return Ok(()),
-            Standing::Unclaimed => "nobody's claim to it holds".to_owned(),
-            Standing::Foreign(other) => format!("it belongs to cluster {other}: give each cluster a place of its own"),
+            Standing::Unclaimed => "it has no valid claim".to_owned(),
+            Standing::Foreign(other) => format!("it belongs to cluster {other}: give each cluster its own prefix"),
             Standing::Superseded(life) => {
                 format!("incarnation {life} holds its claim: stop this cluster, or run `esker cluster reclaim-bucket`")
             }

@@ -211,7 +211,7 @@ impl Memory {
             let left = bookie.disk_total.saturating_sub(needed);
             let full = self.disks.entry(bookie.id).or_default().look(now, needed, left)?;
             self.full_in.insert(bookie.id.0, full.as_secs());
-            let what = format!("{} is full in {}, at this hour's pace", bookie.name, Spoken(full));
+            let what = format!("{} is full in {}, at the last hour's rate", bookie.name, Spoken(full));
             (full <= FULL_WITHIN).then(|| Finding::new(Code::DiskFilling, &bookie.name, what))
         });
         looked.collect()

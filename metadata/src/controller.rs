@@ -279,7 +279,7 @@ impl Controller {
                     self.metrics.assigned(assigns.saturating_sub(refused));
                 }
                 Err(fault) => {
-                    tracing::warn!(%fault, "the controller's commands are not through yet");
+                    tracing::warn!(%fault, "the controller's commands are not committed yet");
                     return false;
                 }
             }
@@ -294,7 +294,7 @@ impl Controller {
         let commands = self.applied.read(plan::forget);
         for piece in commands.chunks(COMMANDS_MAX) {
             match self.proposer.propose(piece.to_vec()).await {
-                Ok(_) => tracing::info!(gateways = piece.len(), "gateways forgotten that were stopped a day ago"),
+                Ok(_) => tracing::info!(gateways = piece.len(), "removed gateways that shut down more than a day ago"),
                 Err(fault) => tracing::debug!(%fault, "stopped gateways are not forgotten yet"),
             }
         }

@@ -31,7 +31,7 @@ pub enum StartError {
     HalfEmpty { path: PathBuf },
     #[error("metadata data-dir {path} belongs to cluster {found}, not to {expected}", path = path.display())]
     WrongCluster { path: PathBuf, found: ClusterId, expected: ClusterId },
-    #[error("the system gives no random numbers")]
+    #[error("the operating system's random number generator failed")]
     NoRandomness,
     #[error(transparent)]
     Listen(#[from] esker_net::ListenError),

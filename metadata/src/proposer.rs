@@ -37,7 +37,7 @@ pub enum ProposeFault {
     #[error("this node does not lead the metadata quorum")]
     NotLeader,
     /// Surely not applied: this node leads, but no majority answers.
-    #[error("no quorum of metadata nodes answers")]
+    #[error("no quorum of metadata nodes responds")]
     NoQuorum,
     /// Surely not applied.
     #[error("too many proposals wait for the metadata quorum")]

@@ -17,7 +17,7 @@ const QUEUE: usize = 4096;
 pub enum ReadFault {
     #[error("this node does not lead the metadata quorum")]
     NotLeader,
-    #[error("no quorum of metadata nodes answers")]
+    #[error("no quorum of metadata nodes responds")]
     NoQuorum,
     #[error("too many reads wait for the metadata quorum")]
     Overloaded,

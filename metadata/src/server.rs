@@ -308,7 +308,7 @@ impl Server {
             return Err("the metadata quorum has no leader".to_owned());
         }
         if self.leadership.leads() && !self.leadership.has_quorum() {
-            return Err("no majority of the metadata quorum answers this node, which led it".to_owned());
+            return Err("this node was the leader and cannot reach a majority of the metadata quorum".to_owned());
         }
         match self.applied.read(|state| state.cluster().is_some()) {
             true => Ok(()),

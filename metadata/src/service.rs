@@ -69,7 +69,7 @@ fn allowed(role: Role, code: u16) -> bool {
 impl Door {
     async fn answer(&self, ctx: &ConnectionCtx, frame: &Frame) -> Answer {
         if !allowed(ctx.peer.role, frame.opcode) {
-            let text = format!("a {} may not ask for opcode {}", ctx.peer.role.as_str(), frame.opcode);
+            let text = format!("a {} is not allowed to send opcode {}", ctx.peer.role.as_str(), frame.opcode);
             return Err(ErrorInfo::new(ErrorCode::NotAuthorized, text));
         }
         match frame.opcode {

@@ -45,7 +45,7 @@ impl FromStr for BackupName {
             Some(Self { incarnation: incarnation.parse().ok()?, revision: revision.parse().ok()?, node })
         };
         let named = parse().filter(|name| name.to_string() == text);
-        named.map_or_else(|| FormatError::damaged("backup name", "not one that Esker gives out"), Ok)
+        named.map_or_else(|| FormatError::damaged("backup name", "it is not a name that Esker generates"), Ok)
     }
 }
 

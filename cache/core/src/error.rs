@@ -4,7 +4,7 @@ pub enum FormatError {
     /// Cut off, flipped, misplaced or foreign. Ask again, then another copy; never serve it.
     #[error("{what} is damaged: {why}")]
     Damaged { what: &'static str, why: &'static str },
-    #[error("{what} has format version {found}, this program knows up to {known}: upgrade it")]
+    #[error("{what} has format version {found}, this release supports up to {known}: upgrade it")]
     Newer { what: &'static str, found: u16, known: u16 },
 }
 

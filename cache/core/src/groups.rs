@@ -56,7 +56,10 @@ impl FromStr for CopyName {
             })
         };
         let named = parse().filter(|name| name.to_string() == text);
-        named.map_or_else(|| FormatError::damaged("name of a copy of offsets", "not one that Esker gives out"), Ok)
+        named.map_or_else(
+            || FormatError::damaged("name of a copy of offsets", "it is not a name that Esker generates"),
+            Ok,
+        )
     }
 }
 

@@ -17,10 +17,10 @@ pub enum Error {
     #[error("can't {action}: another account owns this bucket name: choose another bucket ({detail})")]
     Taken { action: &'static str, detail: String },
     /// This store has no such thing.
-    #[error("can't {action}: the store does not know how ({detail})")]
+    #[error("can't {action}: the store does not support this ({detail})")]
     Unsupported { action: &'static str, detail: String },
     /// There is no such bucket or setting.
-    #[error("can't {action}: there is none ({detail})")]
+    #[error("can't {action}: not found ({detail})")]
     Missing { action: &'static str, detail: String },
     #[error("can't {action}: {detail}")]
     Other { action: &'static str, detail: String },
@@ -43,7 +43,7 @@ impl Error {
         let message = service.err().message().unwrap_or_default();
         let mut detail: String = format!("{code} {message}").trim().chars().take(240).collect();
         if detail.is_empty() {
-            detail = deepest(service.err().source()).unwrap_or_else(|| "the answer is not understood".to_owned());
+            detail = deepest(service.err().source()).unwrap_or_else(|| "cannot parse the response".to_owned());
         }
         match code {
             "AccessDenied" | "AllAccessDisabled" | "Forbidden" => Self::Denied { action, detail },

@@ -34,7 +34,7 @@ impl Admin {
         let harms: Vec<String> = harms.collect();
         let harms = match harms.is_empty() {
             true => StepResult::Already("no rule deletes or archives what is in use".to_owned()),
-            false => StepResult::Warning(format!("{}: take Esker's prefix out of it", harms.join("; "))),
+            false => StepResult::Warning(format!("{}: exclude Esker's prefix from the rule", harms.join("; "))),
         };
         Ok([self.have_uploads_aborted(rules).await?, harms])
     }

@@ -28,7 +28,7 @@ impl Folder {
             Ok(folder) => Some(folder),
             Err(error) => {
                 let dir = dir.display();
-                tracing::warn!(%dir, %error, "the cache can't use its SSD directory: it works in memory only");
+                tracing::warn!(%dir, %error, "cannot use the SSD cache directory; caching in memory only");
                 None
             }
         }

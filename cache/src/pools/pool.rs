@@ -310,7 +310,7 @@ impl Pool {
 
     pub(super) async fn close(&self) {
         if let Err(error) = self.inner.cache.close().await {
-            tracing::warn!(pool = self.inner.name, %error, "the cache did not close cleanly: it will be colder");
+            tracing::warn!(pool = self.inner.name, %error, "the cache did not close cleanly; some cached blocks are lost");
         }
     }
 }
@@ -370,7 +370,7 @@ async fn hybrid(name: &'static str, config: &PoolConfig, engine: IoEngine, dir: 
     match build(name, config, Box::new(PsyncIoEngineConfig::new()), dir).await {
         Ok(cache) => Some(cache),
         Err(error) => {
-            tracing::warn!(pool = name, %error, "the cache can't use its SSD directory: it works in memory only");
+            tracing::warn!(pool = name, %error, "cannot use the SSD cache directory; caching in memory only");
             None
         }
     }

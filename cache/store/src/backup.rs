@@ -26,7 +26,7 @@ impl Store {
         if back == bytes {
             return Ok(());
         }
-        Err(Error::new(Kind::Damaged, "write", key, "other bytes came back than were written"))
+        Err(Error::new(Kind::Damaged, "write", key, "the bytes read back differ from those written"))
     }
 
     /// All backups, newest first.
@@ -69,7 +69,7 @@ impl Store {
         };
         let incarnation = state.cluster().map(|cluster| cluster.incarnation);
         if (incarnation, state.revision()) != (Some(name.incarnation), name.revision) {
-            return Err(Error::new(Kind::Damaged, "read", key, "it is another one than its name says"));
+            return Err(Error::new(Kind::Damaged, "read", key, "its contents do not match its name"));
         }
         Ok(state)
     }

@@ -50,9 +50,9 @@ impl Store {
         let key = format!("{CLAIMS}/{number}");
         let text = self.read_whole(&key, CLAIM_MAX, CLASS).await?;
         let damaged = |why: &str| Error::new(Kind::Damaged, "read", &key, why);
-        let text = std::str::from_utf8(&text).map_err(|_| damaged("it is no text"))?;
+        let text = std::str::from_utf8(&text).map_err(|_| damaged("it is not UTF-8"))?;
         let stored: StoredClaim = text.parse().map_err(|e: esker_cache_core::FormatError| damaged(&e.to_string()))?;
-        if stored.claim.incarnation == number { Ok(stored) } else { Err(damaged("it is another one's")) }
+        if stored.claim.incarnation == number { Ok(stored) } else { Err(damaged("it belongs to another holder")) }
     }
 
     /// Takes the bucket back for a superseded cluster. Returns the incarnation that held it, or None if `mine` already did.

@@ -32,6 +32,6 @@ impl Admin {
     pub async fn about_node(&self, role: Option<&str>, name: &str, ask: AskAbout) -> Result<About, Error> {
         let role = role.unwrap_or_default().to_owned();
         let request = GetAboutNode { name: name.to_owned(), role, ask };
-        self.any(Call::new("ask about a node", op::CALL_ABOUT_NODE, &request)).await
+        self.any(Call::new("describe a node", op::CALL_ABOUT_NODE, &request)).await
     }
 }

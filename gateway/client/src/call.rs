@@ -160,7 +160,7 @@ pub(crate) async fn one<M: prost::Message + Default>(
         Ok(answer) => answer?,
         Err(_) => {
             cluster.give_up_if_silent(&connection, heard);
-            return Err(call.interrupted(format!("{server} did not answer in time")));
+            return Err(call.interrupted(format!("{server} did not respond in time")));
         }
     };
     let malformed = |e: prost::DecodeError| Error::Protocol { server: server.to_owned(), reason: e.to_string() };
@@ -178,7 +178,7 @@ async fn exchange(connection: &Connection, call: &Call) -> Result<Frame, Error> 
     let _ = send.finish();
     match receive.next().await {
         Ok(Some(answer)) => Ok(answer),
-        Ok(None) => Err(interrupted("the stream ended without an answer".to_owned())),
+        Ok(None) => Err(interrupted("the stream ended without a response".to_owned())),
         Err(e) => Err(interrupted(e.to_string())),
     }
 }

@@ -114,7 +114,7 @@ impl Cluster {
         let topic = topics.pop().filter(|topic| topic.name == name && topics.is_empty());
         let topic = topic.ok_or_else(|| Error::Protocol {
             server: "a gateway".to_owned(),
-            reason: format!("asked about topic {name:?}, it did not answer about that alone"),
+            reason: format!("its response does not match the request for topic {name:?}"),
         })?;
         match topic.error {
             0 => Ok(topic),
@@ -301,7 +301,7 @@ impl Cluster {
         tokio::select! {
             biased;
             answer = call::one(self, server, call, deadline) => answer,
-            () = self.replaced(topic, partition, owner, SILENCE) => Err(call.interrupted(format!("{server} is silent, and another gateway owns {topic}/{partition}"))),
+            () = self.replaced(topic, partition, owner, SILENCE) => Err(call.interrupted(format!("{server} does not respond, and another gateway leads {topic}/{partition}"))),
         }
     }
 
@@ -371,7 +371,7 @@ fn topic_error(name: &str, code: u32) -> RemoteError {
     let code = u16::try_from(code).ok().and_then(ErrorCode::from_u16).unwrap_or(ErrorCode::UnknownTopic);
     let what = match code {
         ErrorCode::UnknownTopic => "does not exist: create it with `esker topic create`",
-        ErrorCode::InvalidTopicName => "is no valid topic name: use 1 to 249 letters, digits, '.', '_' and '-'",
+        ErrorCode::InvalidTopicName => "is not a valid topic name: use 1 to 249 letters, digits, '.', '_' and '-'",
         ErrorCode::NotAuthorized => "may not be used by this client",
         _ => "can't be used",
     };
@@ -387,5 +387,5 @@ pub(crate) fn no_partition(topic: &str, partition: u32, count: u32) -> RemoteErr
 }
 
 fn no_owner(topic: &str, partition: u32) -> RemoteError {
-    remote(ErrorCode::NotOwner, format!("no gateway owns {topic}/{partition} at the moment"))
+    remote(ErrorCode::NotOwner, format!("{topic}/{partition} currently has no leader"))
 }

@@ -62,7 +62,7 @@ impl Connection {
         tokio::time::timeout(limit, open).await.unwrap_or_else(|_| {
             let names = [&[server.to_owned()], alternatives].concat().join(", ");
             Err(Error::Unreachable(format!(
-                "{names}: no answer within {limit:?} (the gateway is down, or a firewall or load balancer blocks UDP)"
+                "{names}: no response within {limit:?} (the gateway is down, or a firewall or load balancer blocks UDP)"
             )))
         })
     }

@@ -31,7 +31,7 @@ impl From<ErrorInfo> for RemoteError {
             retry_after: Duration::from_millis(info.retry_after_ms.into()),
             range: (info.from, info.to),
             message: match info.message {
-                empty if empty.is_empty() => format!("the gateway refused with error code {}", info.code),
+                empty if empty.is_empty() => format!("the gateway returned error code {}", info.code),
                 message => message,
             },
             owner: info.owner,
@@ -60,7 +60,7 @@ pub enum Error {
     #[error("{0}")]
     Certificate(String),
     /// No gateway responded. The request was not executed.
-    #[error("no gateway answers: {0}")]
+    #[error("no gateway responds: {0}")]
     Unreachable(String),
     /// A gateway returned an error.
     #[error("{0}")]
@@ -116,7 +116,7 @@ pub enum SendError {
     #[error("{0}")]
     Refused(RemoteError),
     /// No acknowledgement within the delivery time-out.
-    #[error("not acknowledged within {after:?}{}; last trouble: {last}",
+    #[error("not acknowledged within {after:?}{}; last error: {last}",
         if *may_be_stored { " (it may still be stored)" } else { "" })]
     TimedOut { after: Duration, may_be_stored: bool, last: String },
     /// A batch before it on the same partition failed; storing this one would have changed their order.

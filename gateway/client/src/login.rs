@@ -17,7 +17,7 @@ const BY_TOKEN: &str = "OAUTHBEARER";
 fn random() -> Result<[u8; scram::SALT_BYTES], Error> {
     let mut bytes = [0; scram::SALT_BYTES];
     let filled = rustls::crypto::ring::default_provider().secure_random.fill(&mut bytes);
-    filled.map_err(|_| Error::Config("the system gives no random numbers".to_owned()))?;
+    filled.map_err(|_| Error::Config("the operating system's random number generator failed".to_owned()))?;
     Ok(bytes)
 }
 
@@ -76,11 +76,11 @@ impl Control {
         let (client, first) = scram::Client::new(digest, &login.user, &random()?);
         let challenge = self.tell(digest.mechanism(), first).await?;
         let proved = client.prove(login.password.as_bytes(), &challenge.token);
-        let (proof, last) = proved.map_err(|_| self.protocol("its challenge is none"))?;
+        let (proof, last) = proved.map_err(|_| self.protocol("its SCRAM challenge is malformed"))?;
         let answer = self.tell(digest.mechanism(), last).await?;
         match answer.done && proof.check(&answer.token).is_ok() {
             true => Ok(answer),
-            false => Err(self.protocol("it does not know the password itself: it is not of the cluster")),
+            false => Err(self.protocol("its SCRAM server signature is invalid")),
         }
     }
 
@@ -95,11 +95,11 @@ impl Control {
         }
         // It was told why in its own words, which say little; the refusal proper follows this.
         self.tell(BY_TOKEN, vec![1]).await?;
-        Err(self.protocol("it refuses a token and takes it"))
+        Err(self.protocol("it both rejected and accepted the token"))
     }
 
     fn others(&self, mechanisms: &[String]) -> Error {
-        Error::Config(format!("{} takes logins by {} alone", self.server, mechanisms.join(", ")))
+        Error::Config(format!("{} accepts only the SASL mechanisms {}", self.server, mechanisms.join(", ")))
     }
 
     fn protocol(&self, reason: &str) -> Error {

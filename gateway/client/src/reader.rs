@@ -456,7 +456,7 @@ impl Reader {
         write_frame(&mut send, &frame).await.map_err(|e| e.to_string())?;
         match frames.next().await {
             Ok(Some(answer)) => Ok((send, frames, answer)),
-            Ok(None) => Err("the stream ended without an answer".to_owned()),
+            Ok(None) => Err("the stream ended without a response".to_owned()),
             Err(e) => Err(e.to_string()),
         }
     }

@@ -41,7 +41,7 @@ pub(crate) fn config(trust: &Trust, identity: Option<&Identity>) -> Result<Arc<Q
     let mut config = match identity {
         Some(Identity::Certificate { chain, key }) => {
             let (certificates, private) = own(chain, key)?;
-            let bad = |e| Error::Config(format!("{} and {} don't fit: {e}", chain.display(), key.display()));
+            let bad = |e| Error::Config(format!("{} and {} do not match: {e}", chain.display(), key.display()));
             builder.with_client_auth_cert(certificates, private).map_err(bad)?
         }
         _ => builder.with_no_client_auth(),
@@ -92,7 +92,7 @@ pub(crate) fn certificate_error(server: &str, trust: &Trust, failure: &quinn::Co
     // QUIC carries the TLS alert in the error code.
     let is = |alert: AlertDescription| failure.code == quinn::TransportErrorCode::crypto(alert.into());
     let why = if is(AlertDescription::UnknownCA) || is(AlertDescription::DecryptError) {
-        "it is of another CA"
+        "it was issued by another CA"
     } else if is(AlertDescription::CertificateExpired) {
         "it has expired or is not valid yet"
     } else if failure.reason.contains("certificate") {

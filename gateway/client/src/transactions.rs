@@ -45,7 +45,7 @@ pub enum TransactionError {
     #[error("{0}")]
     Fenced(String),
     /// The commit timed out: the transaction is either committed or aborted. The next one begins when that is resolved.
-    #[error("whether the transaction counts is not known: {0}")]
+    #[error("the outcome of the transaction is unknown: {0}")]
     Unknown(Error),
     /// The cluster is unreachable or rejected the request. The transaction is not committed.
     #[error(transparent)]
@@ -295,6 +295,7 @@ impl Transaction<'_> {
 fn identity(answer: InitializedProducer) -> Result<Identity, Error> {
     let id = i64::try_from(answer.producer_id).ok();
     let epoch = i16::try_from(answer.epoch).ok();
-    let bad = || Error::Protocol { server: "a gateway".to_owned(), reason: "it gave out no valid producer".to_owned() };
+    let bad =
+        || Error::Protocol { server: "a gateway".to_owned(), reason: "it returned an invalid producer id".to_owned() };
     id.zip(epoch).map(|(id, epoch)| Identity { id, epoch }).ok_or_else(bad)
 }

@@ -185,7 +185,12 @@ impl Callers {
             None => by_password(form.need("user")?, form.need("password")?),
         };
         let session = self.log_in(visitor, identity, user).await?;
-        let none = || Trouble::new(axum::http::StatusCode::INTERNAL_SERVER_ERROR, "the system gives no random numbers");
+        let none = || {
+            Trouble::new(
+                axum::http::StatusCode::INTERNAL_SERVER_ERROR,
+                "the operating system's random number generator failed",
+            )
+        };
         let secret = self.keys.session().ok_or_else(none)?;
         self.cookies.end(&self.mark(visitor, "cookie", &visitor.session));
         self.cookies.add(self.mark(visitor, "cookie", &secret), session);

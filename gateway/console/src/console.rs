@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The system gives no random numbers: without them there are no secrets.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the system gives no random numbers")]
+#[error("the operating system's random number generator failed")]
 pub struct NoRandomness;
 
 /// Answers requests about one cluster. Clones are the same console.
@@ -74,7 +74,7 @@ impl Console {
         let (path, is_api) = (request.uri().path_and_query().map(ToString::to_string), is_api(&request));
         let mut response = match tokio::time::timeout(PATIENCE, self.reply(request, is_api)).await {
             Ok(response) => response,
-            Err(_) => tell(&Trouble::new(StatusCode::GATEWAY_TIMEOUT, "no answer in time; try again"), is_api, ""),
+            Err(_) => tell(&Trouble::new(StatusCode::GATEWAY_TIMEOUT, "the request timed out; try again"), is_api, ""),
         };
         if let Some(trouble) = response.extensions_mut().remove::<Trouble>() {
             response = tell(&trouble, is_api, path.as_deref().unwrap_or("/"));
@@ -123,7 +123,7 @@ impl Console {
             let (head, body) = request.into_parts();
             let form = Form::read(body).await?;
             if !self.callers.is_ours(&visitor, form.get("token").unwrap_or_default()) {
-                return Err(Trouble::new(StatusCode::FORBIDDEN, "this form is too old: open its page again"));
+                return Err(Trouble::new(StatusCode::FORBIDDEN, "this form has expired: reload its page"));
             }
             request = Request::from_parts(head, Body::empty());
             request.extensions_mut().insert(form);

@@ -104,7 +104,7 @@ impl Door {
                 let (stream, peer) = match listener.accept().await {
                     Ok(accepted) => accepted,
                     Err(error) => {
-                        tracing::warn!(%error, "the console can't take a connection");
+                        tracing::warn!(%error, "the console cannot accept a connection");
                         tokio::time::sleep(Duration::from_secs(1)).await;
                         continue;
                     }

@@ -44,7 +44,7 @@ pub struct Page {
 /// At most `count` records of a partition. What transactions have not decided is left out.
 pub async fn read(client: &Client, topic: &str, partition: u32, at: At, count: usize) -> Result<Page, Trouble> {
     let deadline = Instant::now() + PATIENCE;
-    let late = |_| Trouble::new(axum::http::StatusCode::GATEWAY_TIMEOUT, "the records did not come in time; try again");
+    let late = |_| Trouble::new(axum::http::StatusCode::GATEWAY_TIMEOUT, "timed out reading the records; try again");
     let turn = timeout_at(deadline, READING.acquire()).await.map_err(late)?.expect("nobody closes it");
     let start = if let At::From(start) = at { start } else { Start::Latest };
     let ends = client.admin().log_offsets(topic, partition, start).await?;
@@ -102,7 +102,8 @@ pub fn whole(topic: &str, partition: u32, records: &[StoredRecord]) -> Result<()
     let Some(large) = records.iter().find(|record| size(record) > BYTES_MAX) else { return Ok(()) };
     let (bytes, offset) = (crate::text::bytes(size(large)), large.offset);
     let command = format!("esker consume {topic} --partition {partition} --from offset:{offset} --max 1 --format raw");
-    let message = format!("the record at offset {offset} has {bytes}, too much for here; `{command}` gives it");
+    let message =
+        format!("the record at offset {offset} has {bytes}, which exceeds the console's limit; run `{command}`");
     Err(Trouble::new(axum::http::StatusCode::PAYLOAD_TOO_LARGE, message))
 }
 

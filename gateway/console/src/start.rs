@@ -14,7 +14,7 @@ use time::format_description::well_known::Rfc3339;
 pub fn starting_point(text: &str, now: SystemTime) -> Result<Start, String> {
     let wrong = || {
         format!(
-            "{text:?} is no place to start: write earliest, latest, offset:N, time:2026-01-31T12:00:00Z or time:-2h"
+            "{text:?} is not a valid start position: write earliest, latest, offset:N, time:2026-01-31T12:00:00Z or time:-2h"
         )
     };
     match text.split_once(':') {
@@ -57,7 +57,7 @@ pub fn typed(text: &str, now: SystemTime) -> Result<Option<Start>, String> {
         }
         _ => text.to_owned(),
     };
-    let wrong = |_| format!("{text:?} is no place: write newest, oldest, 17, 2026-01-31 12:00 or -2h");
+    let wrong = |_| format!("{text:?} is not a valid position: write newest, oldest, 17, 2026-01-31 12:00 or -2h");
     starting_point(&point, now).map(Some).map_err(wrong)
 }
 

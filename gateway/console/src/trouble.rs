@@ -37,9 +37,9 @@ impl Trouble {
             StatusCode::UNAUTHORIZED => "Log in first",
             StatusCode::FORBIDDEN => "Not allowed",
             StatusCode::NOT_FOUND => "Not found",
-            StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => "The cluster does not answer",
+            StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => "The cluster does not respond",
             StatusCode::SERVICE_UNAVAILABLE => "Not now",
-            _ => "That did not work",
+            _ => "The request failed",
         }
     }
 }

@@ -40,9 +40,9 @@ async fn plain(address: SocketAddr, head: &str) -> String {
 async fn without_a_cluster_it_says_so() {
     let (address, _stop) = start(None, true).await;
     let page = plain(address, "GET / HTTP/1.1\r\nHost: localhost").await;
-    assert!(page.starts_with("HTTP/1.1 502") && page.contains("The cluster does not answer"), "{page}");
+    assert!(page.starts_with("HTTP/1.1 502") && page.contains("The cluster does not respond"), "{page}");
     let told = plain(address, "GET /api/v1/topics HTTP/1.1\r\nHost: localhost").await;
-    assert!(told.contains("{\"error\":\"no gateway answers"), "{told}");
+    assert!(told.contains("{\"error\":\"no gateway responds"), "{told}");
     let style = plain(address, "GET /assets/style.css HTTP/1.1\r\nHost: localhost").await;
     assert!(style.starts_with("HTTP/1.1 200") && style.contains("nosniff"), "{style}");
 }

@@ -191,7 +191,7 @@ impl<R: Rules> Partition<R> {
     fn on_stage_event(&mut self, now: Time, event: Event) {
         let common = &mut self.common;
         match &mut self.stage {
-            Stage::Idle | Stage::Stopped => common.turn_away(event, ErrorCode::NotOwner, "is not owned here"),
+            Stage::Idle | Stage::Stopped => common.turn_away(event, ErrorCode::NotOwner, "is not led by this gateway"),
             Stage::Recovering(recovering) => recovering.handle(now, common, event),
             Stage::Active(active) => active.handle(now, common, event),
         }

@@ -1,7 +1,7 @@
 /// Why bytes are not a request (or, at a client, a response) of the API and version that they claim to be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    #[error("cut off: {need} bytes wanted, {have} left")]
+    #[error("cut off: {need} bytes needed, {have} left")]
     Truncated { need: usize, have: usize },
     #[error("a length or count of {0} is not valid")]
     Length(i64),

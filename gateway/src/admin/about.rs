@@ -53,7 +53,7 @@ pub async fn node(caller: Caller<'_>, request: GetAboutNode) -> Result<About, Er
 }
 
 async fn asked(caller: Caller<'_>, node: &Node, name: &str, ask: AskAbout) -> Result<About, ErrorInfo> {
-    let silent = |why: String| ErrorInfo::new(ErrorCode::UnknownNode, format!("{name} does not answer: {why}"));
+    let silent = |why: String| ErrorInfo::new(ErrorCode::UnknownNode, format!("{name} does not respond: {why}"));
     let address: Address = node.address.parse().map_err(|error| silent(format!("{}: {error}", node.address)))?;
     let pool = &caller.gateway.cluster.peers;
     let question = || pool.ask::<About>(&address, node.role, opcode::ABOUT, &ask, ANSWER);

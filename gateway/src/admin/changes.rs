@@ -101,14 +101,14 @@ fn deletion(filter: &AclFilter) -> String {
         filter.name.clone(),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
-    format!("rules deleted: {}", if parts.is_empty() { "all".to_owned() } else { parts.join(" ") })
+    format!("ACLs deleted: {}", if parts.is_empty() { "all".to_owned() } else { parts.join(" ") })
 }
 
 fn user(c: &AlterUser) -> String {
     let parts = [
         c.delete.then(|| "deleted".to_owned()),
         (!c.credentials.is_empty()).then(|| "new password".to_owned()),
-        (!c.without.is_empty()).then(|| "password taken away".to_owned()),
+        (!c.without.is_empty()).then(|| "password removed".to_owned()),
         c.admin.map(|is| format!("admin {is}")),
         c.disabled.map(|is| format!("disabled {is}")),
         c.tenant.as_ref().map(|tenant| format!("tenant {tenant:?}")),

@@ -59,12 +59,12 @@ pub async fn plan(caller: Caller<'_>, _: GetPlan) -> Result<Plan, ErrorInfo> {
     let unavailable = |what: String| ErrorInfo::new(ErrorCode::MetadataUnavailable, what);
     match quorum::ask_leader(caller.gateway, AdminAsk::Plan(admin::GetPlan {}), PLAN).await {
         Ok(AdminReply::Plan(plan)) => Ok(plan),
-        Ok(_) => Err(unavailable("the metadata leader gave another answer".to_owned())),
+        Ok(_) => Err(unavailable("unexpected response from the metadata leader".to_owned())),
         Err(RpcError::Remote(info)) if info.error_code() == Some(ErrorCode::UnsupportedVersion) => Err(ErrorInfo::new(
             ErrorCode::UnsupportedVersion,
             "the metadata leader runs an older version, which does not report a plan",
         )),
-        Err(error) => Err(unavailable(format!("the metadata leader does not answer: {error}"))),
+        Err(error) => Err(unavailable(format!("the metadata leader does not respond: {error}"))),
     }
 }
 
@@ -117,9 +117,10 @@ fn describe(state: &State) -> ClusterStatus {
         }
     });
     let bookies: Vec<BookieStatus> = bookies.collect();
-    warnings.extend(bookies.iter().filter(|b| b.state == "gone").map(|b| format!("bookie {} does not answer", b.name)));
+    warnings
+        .extend(bookies.iter().filter(|b| b.state == "gone").map(|b| format!("bookie {} does not respond", b.name)));
     if summary.ownerless > 0 {
-        warnings.push(format!("{} partitions have no owner", summary.ownerless));
+        warnings.push(format!("{} partitions have no leader", summary.ownerless));
     }
     let gateways = state.gateways().map(|gateway| GatewayStatus {
         id: gateway.id.0,

@@ -41,7 +41,7 @@ pub async fn plan(caller: Caller<'_>, request: PlanForceClose) -> Result<ForceCl
 pub async fn force_close(caller: Caller<'_>, request: ForceClose) -> Result<ForceClosed, ErrorInfo> {
     let handle = owned(caller, request.partition.as_ref()).await?;
     if !request.accept_data_loss {
-        let message = "a force-close gives records up: set accept_data_loss when the operator has agreed";
+        let message = "a force-close loses records: set accept_data_loss when the operator has agreed";
         return Err(ErrorInfo::new(ErrorCode::InvalidRequest, message));
     }
     let gateway = caller.gateway;

@@ -54,7 +54,7 @@ fn session_of(gateway: &Gateway, target: &GatewayRecord) -> Result<SessionId, Er
     let live = target.session.filter(|session| gateway.cluster.view.read(|state| state.session(*session).is_some()));
     let refuse = |why: &str| ErrorInfo::new(ErrorCode::InvalidRequest, format!("gateway {:?} {why}", target.name));
     match live {
-        None => Err(refuse("does not live")),
+        None => Err(refuse("is not running")),
         Some(_) if target.draining => Err(refuse("is draining")),
         Some(session) => Ok(session),
     }
@@ -110,8 +110,9 @@ pub async fn move_here(
             Ok(moved)
         }
         Ok(Err(_)) => {
-            let message =
-                format!("partition {partition} did not move: it is on its way elsewhere, or could not leave yet");
+            let message = format!(
+                "partition {partition} did not move: another move is in progress, or its leader could not hand it over yet"
+            );
             Err(ErrorInfo::new(ErrorCode::Moved, message))
         }
         Err(_) => {
@@ -141,7 +142,7 @@ async fn ask_owner(
         .map_err(|error| match error {
             RpcError::Remote(info) => info,
             error if error.may_have_applied() => ErrorInfo::new(ErrorCode::TimedOutUnknown, error.to_string()),
-            error => ErrorInfo::new(ErrorCode::NotOwner, format!("the owner does not answer: {error}")),
+            error => ErrorInfo::new(ErrorCode::NotOwner, format!("the leader does not respond: {error}")),
         })?;
     Ok(Moved { epoch: Epoch(answer.epoch), pause: Duration::from_micros(answer.pause_us) })
 }

@@ -65,8 +65,8 @@ fn to_lose(state: &State, ReplaceBookie { name, force }: &ReplaceBookie) -> Resu
         let (topic, index) =
             record.and_then(|p| Some((state.topic(p.topic)?.name.as_str(), p.index))).unwrap_or_default();
         return refuse(format!(
-            "{name} may have records that too few others have, of {topic}/{index} for one: start the bookies that are down; \
-             if its disk can't come back in any case, add --force"
+            "{name} may hold under-replicated records, for example of {topic}/{index}: start the bookies that are \
+             down; if its disk is permanently lost, add --force"
         ));
     }
     Ok(LoseBookie { bookie: bookie.id, instance: bookie.instance })
@@ -80,7 +80,7 @@ pub async fn forget(caller: Caller<'_>, request: native::ForgetNode) -> Result<D
         let members = caller.gateway.cluster.store.members().await;
         if members.iter().any(|member| member.name == request.name) {
             let message =
-                format!("{0} is a metadata node: `esker metadata remove {0}` takes it out of the quorum", request.name);
+                format!("{0} is a metadata node: `esker metadata remove {0}` removes it from the quorum", request.name);
             return Err(ErrorInfo::new(ErrorCode::InvalidRequest, message));
         }
         return Err(unknown("gateway or bookie", &request.name));

@@ -21,7 +21,10 @@ pub async fn list(caller: Caller<'_>, _: ListVoters) -> Result<ListedVoters, Err
     caller.demand(Operation::Describe, Resource::Cluster)?;
     let members = caller.gateway.cluster.store.members().await;
     if members.is_empty() {
-        return Err(ErrorInfo::new(ErrorCode::MetadataUnavailable, "no metadata node answers the gateway: start them"));
+        return Err(ErrorInfo::new(
+            ErrorCode::MetadataUnavailable,
+            "no metadata node responds to the gateway: start them",
+        ));
     }
     Ok(ListedVoters { members })
 }
@@ -53,7 +56,7 @@ async fn change(caller: Caller<'_>, ask: AdminAsk, what: String) -> Result<Liste
             tracing::info!(by = %caller.principal.name, ?names, "the members of the metadata quorum were changed");
             Ok(ListedVoters { members: now.members })
         }
-        Ok(_) => Err(ErrorInfo::new(ErrorCode::Internal, "the metadata leader gave another answer")),
+        Ok(_) => Err(ErrorInfo::new(ErrorCode::Internal, "unexpected response from the metadata leader")),
         Err(RpcError::Remote(info)) if info.error_code() == Some(ErrorCode::NotLeader) => Err(no_leader(&info.message)),
         Err(RpcError::Remote(info)) => Err(info),
         Err(RpcError::NotSent(_)) => Err(no_leader("the gateway reaches no leader of the metadata quorum")),

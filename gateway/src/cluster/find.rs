@@ -90,8 +90,8 @@ impl Cluster {
     pub fn not_owner(&self, partition: PartitionId, code: ErrorCode) -> ErrorInfo {
         let hint = self.view.read(|state| owner_hint(state, partition));
         let message = match hint.gateway {
-            0 => format!("partition {partition} has no owner at the moment"),
-            gateway => format!("partition {partition} is owned by gateway {gateway}"),
+            0 => format!("partition {partition} currently has no leader"),
+            gateway => format!("partition {partition} is led by gateway {gateway}"),
         };
         ErrorInfo { owner: Some(hint), retry_after_ms: 0, ..ErrorInfo::new(code, message) }
     }

@@ -36,7 +36,7 @@ pub struct Registration {
 pub enum RegisterError {
     #[error("another live process uses node-name {name:?}: {reason}")]
     NameInUse { name: String, reason: String },
-    #[error("metadata refused to register gateway {name:?}: {reason}")]
+    #[error("the metadata quorum rejected the registration of gateway {name:?}: {reason}")]
     Refused { name: String, reason: String },
 }
 
@@ -83,7 +83,7 @@ pub async fn register(
             Ok(proposed) => match proposed.single() {
                 Ok(Reply::Gateway(reply)) => return Ok((reply.gateway, reply.session)),
                 Ok(_) => {
-                    return Err(RegisterError::Refused { name, reason: "an answer of another kind came".to_owned() });
+                    return Err(RegisterError::Refused { name, reason: "unexpected response".to_owned() });
                 }
                 Err(reject) if reject.code == ErrorCode::NameInUse => {
                     RegisterError::NameInUse { name: name.clone(), reason: reject.reason }
@@ -94,7 +94,7 @@ pub async fn register(
             Err(ProposeError::NotApplied(reason) | ProposeError::Unknown(reason)) => {
                 silent = silent.saturating_add(1);
                 if silent.is_power_of_two() && silent > 1 {
-                    tracing::warn!(reason, "the gateway waits for metadata to take its registration");
+                    tracing::warn!(reason, "waiting for the metadata quorum to accept the registration");
                 }
                 tokio::time::sleep(RETRY).await;
                 continue;
@@ -130,7 +130,7 @@ impl Keeper {
             if self.cancel.is_cancelled() {
                 return;
             }
-            tracing::warn!(%session, "session lost: letting all partitions go");
+            tracing::warn!(%session, "session lost; releasing all partitions");
             self.metrics.sessions_lost.inc();
             self.registration.send_replace(Registration { gateway, session: None });
             self.shards.tell_all(|| Control::Session(None)).await;
@@ -235,7 +235,7 @@ impl Keeper {
             match self.store.propose(vec![command()]).await {
                 Ok(proposed) => match proposed.single() {
                     Ok(Reply::Session(reply)) => return reply.session,
-                    Ok(_) => tracing::error!("metadata answered OpenSession with something else"),
+                    Ok(_) => tracing::error!("unexpected response to OpenSession from the metadata quorum"),
                     Err(reject) if reject.code == ErrorCode::UnknownNode => {
                         // Its number is gone, and with it all that clients know of this process: only a new one can go on.
                         let reason = "the cluster has forgotten this gateway while it was out of reach: start it again";

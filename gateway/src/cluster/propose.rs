@@ -40,7 +40,7 @@ impl Cluster {
         match results.pop() {
             Some(Ok(reply)) => Ok((revision, reply)),
             Some(Err(reject)) => Err(ErrorInfo::new(reject.code, reject.reason)),
-            None => Err(ErrorInfo::new(ErrorCode::Internal, "metadata answered without a result")),
+            None => Err(ErrorInfo::new(ErrorCode::Internal, "the metadata quorum returned no result")),
         }
     }
 }

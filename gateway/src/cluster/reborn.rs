@@ -12,8 +12,9 @@ pub async fn watch(view: View, fault: watch::Sender<Option<String>>, cancel: Can
         let seen = view.revision();
         let now = view.read(|state| state.cluster().map(|cluster| cluster.incarnation));
         if let Some(former) = other(&mut first, now) {
-            let reason =
-                format!("the cluster was rebuilt, it is no longer incarnation {former}: start again to join it");
+            let reason = format!(
+                "the cluster was restored and is no longer incarnation {former}: restart this gateway to join it"
+            );
             fault.send_replace(Some(reason));
             return;
         }

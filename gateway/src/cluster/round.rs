@@ -154,8 +154,8 @@ fn led_by(state: &State, name: &str) -> Vec<Finding> {
 
 fn silence(role: Role, name: &str, me: &str) -> ConditionInfo {
     let role = role.as_str();
-    let finding = Finding::new(Code::NodeGone, name, format!("{role} {name} does not answer {me}"));
-    let finding = finding.next(format!("Start {name} again, or see what keeps it"));
+    let finding = Finding::new(Code::NodeGone, name, format!("{role} {name} does not respond to {me}"));
+    let finding = finding.next(format!("Start {name} again, or check its log and its network"));
     at_once(finding, me)
 }
 

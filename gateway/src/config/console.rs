@@ -44,8 +44,8 @@ impl ConsoleConfig {
         }
         if self.tls().is_none() && !address.ip().is_loopback() {
             return Err(format!(
-                "console.listen {address} is reached from other machines, so that passwords and records would pass in the \
-                 open: set console.cert and console.key, or listen on 127.0.0.1"
+                "console.listen {address} is reachable from other machines, so passwords and records would be sent \
+                 unencrypted: set console.cert and console.key, or listen on 127.0.0.1"
             ));
         }
         Ok(())

@@ -87,7 +87,7 @@ impl ListenerConfig {
             return Err(format!("{key}.cert and {key}.key must be set both or neither"));
         }
         if is_set(&self.client_ca) && !self.has_tls() {
-            return Err(format!("{key}.client-ca asks for certificates: set {key}.cert and {key}.key too"));
+            return Err(format!("{key}.client-ca requires TLS: set {key}.cert and {key}.key too"));
         }
         if let Some(telling) = self.login.iter().find(|mechanism| mechanism.tells() && !self.has_tls()) {
             let name = telling.name().to_lowercase();

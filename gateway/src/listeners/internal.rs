@@ -65,7 +65,7 @@ impl Service for Internal {
                 | opcode::gateway::RECOVERY_POINT
                 | opcode::gateway::LOAD
                 | opcode::gateway::USAGE => {
-                    let message = format!("a {} may not ask for this", role.as_str());
+                    let message = format!("a {} is not allowed to send this request", role.as_str());
                     Err(ErrorInfo::new(ErrorCode::NotAuthorized, message))
                 }
                 _ => return unknown_opcode(&frame),
@@ -162,7 +162,7 @@ fn decode<M: prost::Message + Default>(frame: &Frame) -> Result<M, ErrorInfo> {
 }
 
 fn chunks(request: &TransferRequest, mut payload: Bytes) -> Result<Vec<Bytes>, ErrorInfo> {
-    let broken = || ErrorInfo::new(ErrorCode::InvalidRequest, "the transfer's payload does not fit what it says");
+    let broken = || ErrorInfo::new(ErrorCode::InvalidRequest, "the transfer's payload does not match its header");
     let total: u64 = request.chunk_lens.iter().map(|len| u64::from(*len)).sum();
     if total != payload.len() as u64 || checksum::crc32c(&payload) != request.payload_crc {
         return Err(broken());

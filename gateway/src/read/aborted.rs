@@ -203,7 +203,7 @@ async fn transactions(path: &ReadPath, boundary: &Boundary) -> Result<Transactio
 }
 
 fn unavailable(offset: Offset) -> ErrorInfo {
-    let message = format!("how transactions before offset {offset} ended can't be read now");
+    let message = format!("cannot read the aborted transactions before offset {offset} at the moment");
     ErrorInfo::new(ErrorCode::OffsetNotAvailable, message)
 }
 

@@ -32,7 +32,7 @@ impl BucketCursor {
     /// None: no bucket is configured here.
     fn new(path: &Arc<ReadPath>, offset: Offset) -> Result<Self, ReadError> {
         let bucket = path.storage.bucket.as_ref().ok_or_else(|| {
-            let message = "this gateway knows no bucket: set objects.url as on the others";
+            let message = "this gateway has no bucket: set objects.url as on the other gateways";
             ErrorInfo::new(ErrorCode::OffsetNotAvailable, message)
         })?;
         let scan = bucket.reader.scan(Start::Offset(offset), For::Scan);

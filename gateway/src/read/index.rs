@@ -22,7 +22,7 @@ pub async fn lookup<T>(path: &ReadPath, find: impl Fn(&LoadedPages) -> Result<T,
     let found = match &path.storage.bucket {
         Some(bucket) => bucket.reader.lookup(For::Scan, find).await.map_err(|error| error.to_string()),
         None => find(&LoadedPages::default()).map_err(|Need(page)| {
-            format!("cannot read manifest page {}: set objects.url on this gateway as on the others", page.key)
+            format!("cannot read manifest page {}: set objects.url as on the other gateways", page.key)
         }),
     };
     found.map_err(|message| ErrorInfo::new(ErrorCode::OffsetNotAvailable, message))

@@ -69,7 +69,7 @@ pub async fn outside(path: &ReadPath, handle: &Handle, offset: Offset, news: New
     match handle.news() {
         // It was written meanwhile.
         now if (now.log_start..=now.high_watermark).contains(&offset) => {
-            ErrorInfo::new(ErrorCode::OffsetNotAvailable, format!("offset {offset} has just come; ask again"))
+            ErrorInfo::new(ErrorCode::OffsetNotAvailable, format!("offset {offset} was just written; retry"))
         }
         now => out_of_range(offset, now),
     }

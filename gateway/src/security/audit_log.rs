@@ -105,7 +105,7 @@ async fn create(cluster: &Cluster) -> Result<(), ErrorInfo> {
 /// Writes events down, as the owner of the topic's partition.
 pub async fn note(cluster: &Cluster, path: &WritePath, partition: PartitionId, batch: Bytes) -> Result<(), ErrorInfo> {
     if find(cluster) != Some(partition) {
-        return Err(ErrorInfo::new(ErrorCode::InvalidRequest, "events are noted in their own topic"));
+        return Err(ErrorInfo::new(ErrorCode::InvalidRequest, "audit events are not recorded for the audit topic"));
     }
     let handle = cluster.owned(partition).await?;
     let submitted = submit(path, &handle, batch, Terms::default()).await.map_err(|refused| refused.error)?;

@@ -62,11 +62,11 @@ fn look(gateway: &Gateway, late: &mut Late) -> Vec<Finding> {
         let (count, longest) = (stuck.len(), Spoken(*longest));
         let what = format!("batches of {count} partitions of {name} are not written, the oldest for {longest}");
         found.push(
-            Finding::new(Code::WritesBlocked, name, what).next("Start the bookies that are down, or see their disks"),
+            Finding::new(Code::WritesBlocked, name, what).next("Start the bookies that are down, or check their disks"),
         );
     }
     if gateway.admission.throttle.slows() {
-        found.push(Finding::new(Code::Throttling, name, format!("{name} lets producers wait")));
+        found.push(Finding::new(Code::Throttling, name, format!("{name} is throttling producers")));
     }
     let behind = Duration::from_secs(metrics.offload_backlog_age_seconds.get().unsigned_abs());
     if behind >= BEHIND {
@@ -84,7 +84,7 @@ fn look(gateway: &Gateway, late: &mut Late) -> Vec<Finding> {
     found.extend(gateway.cluster.view.read(|state| super::restored::no_passwords(&gateway.config, state)));
     let (answered, slow) = metrics.answered();
     if late.look(answered, slow) {
-        let what = format!("more than 1 of 100 batches at {name} takes over a second");
+        let what = format!("the p99 produce latency at {name} is above 1 s");
         found.push(Finding::new(Code::AppendsSlow, name, what));
     }
     found

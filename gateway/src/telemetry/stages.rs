@@ -47,7 +47,7 @@ impl Stages {
 
     pub fn queued(&self, took: Duration) {
         self.queue.observe(took.as_secs_f64());
-        self.log_if_slow(took, "for its partition: this gateway may lack processor time");
+        self.log_if_slow(took, "for its partition: this gateway may lack CPU time");
     }
 
     pub fn copied(&self, took: Duration) {
@@ -63,7 +63,7 @@ impl Stages {
         let mut logged = self.logged.lock();
         if logged.is_none_or(|at| at.elapsed() >= FOLD) {
             *logged = Some(Instant::now());
-            tracing::warn!(waited_ms = took.as_millis(), "a batch waited long {waited}");
+            tracing::warn!(waited_ms = took.as_millis(), "a batch was delayed {waited}");
         }
     }
 }

@@ -31,7 +31,7 @@ async fn reserve(store: &dyn MetadataStore) -> Result<(u64, u64), ErrorInfo> {
     match store.propose(vec![Command::AllocProducerIds(AllocProducerIds { count: BLOCK })]).await {
         Ok(proposed) => match proposed.single() {
             Ok(Reply::ProducerIds(ids)) => Ok((ids.first.0, ids.first.0 + u64::from(ids.count))),
-            Ok(_) => Err(ErrorInfo::new(ErrorCode::Internal, "metadata answered with something else")),
+            Ok(_) => Err(ErrorInfo::new(ErrorCode::Internal, "unexpected response from the metadata quorum")),
             Err(reject) => Err(ErrorInfo::new(reject.code, reject.reason)),
         },
         // A block that was reserved without our knowledge is lost, which costs nothing: the client asks again.

@@ -146,7 +146,7 @@ pub enum AdminReply {
 pub async fn ask(pool: &Pool, node: &Address, ask: AdminAsk, timeout: Duration) -> Result<AdminReply, RpcError> {
     let request = AdminRequest { ask: Some(ask) };
     let answer: AdminAnswer = pool.ask(node, Role::Metadata, opcode::metadata::ADMIN, &request, timeout).await?;
-    answer.reply.ok_or_else(|| RpcError::BadAnswer("an answer of a newer version".to_owned()))
+    answer.reply.ok_or_else(|| RpcError::BadAnswer("a response from a newer release".to_owned()))
 }
 
 /// Asks any of `nodes`, and the leader where only the leader can answer. A change that was sent is never repeated

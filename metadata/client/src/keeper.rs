@@ -99,7 +99,11 @@ async fn renew_until_lost(store: &dyn MetadataStore, session: SessionId, boot: B
             }
             Err(_) => {
                 silent += 1;
-                tracing::warn!(session = session.0, tries = silent, "metadata does not answer a renewal");
+                tracing::warn!(
+                    session = session.0,
+                    tries = silent,
+                    "the metadata quorum does not respond to a session renewal"
+                );
             }
         }
         tokio::time::sleep(ttl / 3).await;

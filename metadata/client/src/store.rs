@@ -64,20 +64,20 @@ impl Proposed {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Certain: nothing was applied, nothing will be. Safe to propose again.
-    #[error("metadata did not take the commands: {0}")]
+    #[error("the metadata quorum did not accept the commands: {0}")]
     NotApplied(String),
     /// It may be applied now, later or never.
-    #[error("metadata did not say whether the commands were applied: {0}")]
+    #[error("the outcome of the metadata commands is unknown: {0}")]
     Unknown(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// No leader answered in time. Try again.
-    #[error("metadata does not answer: {0}")]
+    #[error("the metadata quorum does not respond: {0}")]
     Unavailable(String),
     /// The question can't be answered; the same one will fail again.
-    #[error("metadata refused the question: {1}")]
+    #[error("the metadata quorum rejected the query: {1}")]
     Refused(ErrorCode, String),
 }
 
@@ -94,7 +94,7 @@ pub enum RenewError {
     #[error("the session has ended")]
     Lost,
     /// No leader answered. The session may go on.
-    #[error("metadata does not answer: {0}")]
+    #[error("the metadata quorum does not respond: {0}")]
     Unavailable(String),
 }
 

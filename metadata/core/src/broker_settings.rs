@@ -69,7 +69,7 @@ impl BrokerRecord {
             match KEPT.iter().find(|kept| kept.name == name) {
                 Some(kept) => new.keep(kept.name, number(name, value.as_deref(), kept.bounds)?),
                 None if !is_default_of_topics(name) => {
-                    return Err(invalid(format!("there is no setting {:?} of brokers", shortened(name))));
+                    return Err(invalid(format!("unknown broker config {:?}", shortened(name))));
                 }
                 None if self.gateway != CLUSTER_WIDE => {
                     return Err(invalid(format!(
@@ -181,7 +181,7 @@ impl TopicDefaults {
             "log.roll.ms" => self.roll_ms = number(name, value, SEGMENT_MS)?,
             "log.segment.bytes" => self.segment_bytes = number(name, value, SEGMENT_BYTES)?,
             "message.max.bytes" => self.message_max_bytes = number(name, value, MESSAGE_BYTES)?,
-            _ => return Err(invalid(format!("there is no setting {:?} of brokers", shortened(name)))),
+            _ => return Err(invalid(format!("unknown broker config {:?}", shortened(name)))),
         }
         Ok(())
     }

@@ -225,7 +225,7 @@ fn set(new: &mut TopicSettings, asked: &mut Asked, change: &Setting, cluster: Qu
             Some(kept) => kept::put(&mut new.kept, name, value.map(|value| kept.parse(value)).transpose()?),
             None => {
                 let name: String = name.chars().take(64).collect();
-                return Err(invalid(format!("there is no topic setting {name:?}")));
+                return Err(invalid(format!("unknown topic config {name:?}")));
             }
         },
     }
@@ -274,7 +274,7 @@ pub(crate) fn number<T: TryFrom<i64>>(
     let parsed = text.trim().parse::<i64>().ok().filter(|n| (min..=max).contains(n));
     match parsed.map(T::try_from) {
         Some(Ok(number)) => Ok(Some(number)),
-        _ => Err(not_one_of(name, text, &format!("a whole number of {min} to {max}"))),
+        _ => Err(not_one_of(name, text, &format!("a whole number from {min} to {max}"))),
     }
 }
 
@@ -287,7 +287,7 @@ fn quorum_part(name: &str, value: Option<&str>) -> Result<Option<u8>, Reject> {
 }
 
 fn not_one_of(name: &str, value: &str, wanted: &str) -> Reject {
-    invalid(format!("{name} can't be {:?}; it takes {wanted}", value.chars().take(64).collect::<String>()))
+    invalid(format!("{name} can't be {:?}; it must be {wanted}", value.chars().take(64).collect::<String>()))
 }
 
 pub(crate) fn invalid(reason: String) -> Reject {

@@ -30,7 +30,7 @@ const ROW_LEN_MAX: usize = 16 << 20;
 pub enum SnapshotError {
     #[error("metadata snapshot is damaged ({0}): restore this node from its peers")]
     Damaged(&'static str),
-    #[error("metadata snapshot has format {found}, this program knows up to {SNAPSHOT_VERSION}: upgrade this node")]
+    #[error("metadata snapshot has format {found}, this release supports up to {SNAPSHOT_VERSION}: upgrade this node")]
     Newer { found: u32 },
     #[error(transparent)]
     Row(#[from] DecodeError),

@@ -19,7 +19,7 @@ pub enum DecodeError {
     Malformed(String),
     #[error("metadata message holds an impossible value: {0}")]
     Invalid(&'static str),
-    #[error("metadata was written by a newer program ({0}): upgrade this node")]
+    #[error("metadata was written by a newer release ({0}): upgrade this node")]
     Newer(&'static str),
 }
 

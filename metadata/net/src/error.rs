@@ -15,10 +15,10 @@ pub enum ConnectError {
     Refused { address: Address },
     #[error("can't reach {address}: {source}")]
     Unreachable { address: Address, source: io::Error },
-    #[error("no answer from {address} within {seconds:.1} s")]
+    #[error("no response from {address} within {seconds:.1} s")]
     Timeout { address: Address, seconds: f32 },
     /// The peer looked at our Hello and said no.
-    #[error("{address} refused us: {}", .info.message)]
+    #[error("{address} rejected the connection: {}", .info.message)]
     Rejected { address: Address, info: ErrorInfo },
     /// We looked at the peer's Hello or certificate and said no.
     #[error("{address} has an unexpected identity: {reason}")]
@@ -71,15 +71,15 @@ pub enum RpcError {
     #[error("request not sent: {0}")]
     NotSent(String),
     /// No answer in time. It may have been done.
-    #[error("no answer within {0} ms")]
+    #[error("no response within {0} ms")]
     Timeout(u64),
     /// The link broke before the answer. It may have been done.
-    #[error("the link closed before the answer came")]
+    #[error("the link closed before the response arrived")]
     Closed,
     #[error("{}", .0.message)]
     Remote(ErrorInfo),
     /// The answer's control part does not parse: a bug of the peer, and the request may have been done.
-    #[error("the answer does not parse: {0}")]
+    #[error("cannot parse the response: {0}")]
     BadAnswer(String),
 }
 

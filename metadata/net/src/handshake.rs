@@ -36,7 +36,7 @@ pub(crate) async fn dial(
 ) -> Result<Link, ConnectError> {
     let silent = || ConnectError::WrongPeer {
         address: address.clone(),
-        reason: "it closed the connection before it said who it is".to_owned(),
+        reason: "it closed the connection during the handshake".to_owned(),
     };
     raw.tx.send(Frame::new(opcode::HELLO, HELLO_REQUEST, ours)).await.map_err(|_| silent())?;
     let answer = match raw.rx.recv().await {
@@ -54,7 +54,7 @@ pub(crate) async fn dial(
     }
     let wrong = |reason: String| ConnectError::WrongPeer { address: address.clone(), reason };
     if answer.opcode != opcode::HELLO {
-        return Err(wrong(format!("it answered Hello with opcode {}", answer.opcode)));
+        return Err(wrong(format!("it responded to Hello with opcode {}", answer.opcode)));
     }
     let theirs: Hello = answer.decode_control().map_err(|e| wrong(format!("its Hello does not parse: {e}")))?;
     let peer = judge(ours, &theirs, &raw).map_err(|info| wrong(info.message))?;

@@ -128,7 +128,7 @@ impl FrameReceiver {
 
     fn on_silence(&mut self) {
         if self.silent_ticks >= self.ping_misses {
-            self.state.close("the peer is silent");
+            self.state.close("the peer does not respond");
         } else if self.silent_ticks > 0 {
             self.sender.offer(Frame::new(opcode::PING, u64::MAX, &(self.hello)()));
         }

@@ -173,7 +173,7 @@ impl Network {
                 Err(error) => {
                     failures = failures.saturating_add(1);
                     if failures.is_power_of_two() {
-                        tracing::warn!(%error, failures, "connections of other nodes can't be taken: they wait");
+                        tracing::warn!(%error, failures, "cannot accept connections from other nodes; retrying");
                     }
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;

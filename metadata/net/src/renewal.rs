@@ -19,8 +19,8 @@ pub async fn follow_files(files: Vec<PathBuf>, cancel: CancellationToken, renew:
             continue;
         }
         match renew() {
-            Ok(()) => tracing::info!(?files, "certificates were read again"),
-            Err(reason) => tracing::warn!(?files, reason, "new certificates can't be used: the old ones stay"),
+            Ok(()) => tracing::info!(?files, "reloaded the certificates"),
+            Err(reason) => tracing::warn!(?files, reason, "cannot load the new certificates; keeping the old ones"),
         }
         known = now;
     }

@@ -43,7 +43,7 @@ pub trait Service: Send + Sync + 'static {
 
 /// The answer to a frame that this side does not know. The connection stays.
 pub fn unknown_opcode(frame: &Frame) -> Option<Frame> {
-    let text = format!("unknown opcode {}: this side is of another version", frame.opcode);
+    let text = format!("unknown opcode {}: this node runs another version", frame.opcode);
     refusal(frame, &ErrorInfo::new(ErrorCode::UnknownOpcode, text))
 }
 

@@ -94,7 +94,7 @@ async fn write_until_closed<W: AsyncWrite + Unpin>(
 }
 
 fn stalled(stall: Duration) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("the peer took no byte for {} s", stall.as_secs()))
+    io::Error::new(io::ErrorKind::TimedOut, format!("the peer read nothing for {} s", stall.as_secs()))
 }
 
 /// Bytes to be written, in pieces that are never joined.

@@ -20,7 +20,7 @@ const RECORD_HEAD: usize = 5;
 pub enum CodecError {
     #[error("raft record is damaged: {0}")]
     Damaged(&'static str),
-    #[error("raft record has version {0}, newer than this program: upgrade this node")]
+    #[error("raft record has version {0}, newer than this release supports: upgrade this node")]
     Newer(u8),
     #[error("raft record does not parse: {0}")]
     Parse(#[from] prost::DecodeError),

@@ -163,7 +163,7 @@ impl Machine {
             let saved = tokio::task::spawn_blocking(move || dir.save(&named, &state)).await;
             match saved.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))? {
                 Ok(file) => break file,
-                Err(error) => tracing::warn!(%error, "a snapshot can't be written: it is tried again"),
+                Err(error) => tracing::warn!(%error, "cannot write a snapshot; retrying"),
             }
             tokio::time::sleep(pause.take()).await;
         };

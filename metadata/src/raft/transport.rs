@@ -151,7 +151,7 @@ impl RaftNetwork<TypeConfig> for Target {
                 let vote = answer.vote.ok_or_else(|| broken("a refusal without a vote"))?;
                 Ok(AppendEntriesResponse::HigherVote(vote.into()))
             }
-            Err(_) => Err(broken("an answer of a newer version")),
+            Err(_) => Err(broken("a response from a newer release")),
         }
     }
 

@@ -79,7 +79,7 @@ impl Bulk {
         match started {
             Ok(runtime) => Some(runtime),
             Err(error) => {
-                tracing::warn!(%error, threads = self.name, "can't be started: their work shares those of live traffic");
+                tracing::warn!(%error, threads = self.name, "cannot be started; their work runs on the threads of live traffic");
                 None
             }
         }

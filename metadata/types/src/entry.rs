@@ -99,7 +99,7 @@ pub enum EntryError {
     Truncated { have: usize, need: usize },
     #[error("entry header does not verify")]
     Header,
-    #[error("entry format version {0} is newer than this program knows")]
+    #[error("entry format version {0} is newer than this release supports")]
     Version(u8),
     #[error("entry payload does not verify: crc {found:#010x}, header says {expected:#010x}")]
     Payload { expected: u32, found: u32 },

@@ -53,7 +53,7 @@ pub const HEIGHT_MAX: u8 = 4;
 
 /// Fetch this page, verify it by [`decode_page`], and ask again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("manifest page {} is not at hand", .0.key)]
+#[error("manifest page {} is not loaded", .0.key)]
 pub struct Need(pub PageRef);
 
 /// The pages at hand.

@@ -170,11 +170,11 @@ impl Encoder {
             return Err(bad("does not follow the one before"));
         }
         if at > current.facts.last || header.end_offset() > current.facts.end_offset {
-            return Err(bad("lies behind the end of the segment"));
+            return Err(bad("is after the end of the segment"));
         }
         let len = bytes.len();
         if len > BLOCK_RAW_MAX {
-            return Err(bad("is larger than a block may be"));
+            return Err(bad("exceeds the block size limit"));
         }
         if !current.raw.is_empty() && current.raw.len() + len > current.target {
             self.end_block()?;

@@ -251,14 +251,14 @@ impl Store {
             match surely(async || self.backup(name).await).await {
                 Ok(state) => return Ok((*name, state)),
                 Err(error) if error.kind.is_loss() => {
-                    notes.push(format!("{name} can't be used ({error}): an older one is"));
+                    notes.push(format!("{name} is unusable ({error}); using an older backup"));
                     last = Some(error);
                 }
                 Err(error) => return Err(error),
             }
         }
         Err(last.unwrap_or_else(|| {
-            let detail = "there is no backup of the metadata in it: is this the place that metadata.objects.url named?";
+            let detail = "there is no backup of the metadata in it: pass the URL that metadata.objects.url had";
             Error::new(Kind::NotFound, "recover from", self.location().describe(), detail)
         }))
     }

@@ -181,7 +181,7 @@ impl Bucket<'_> {
         if let Some(place) = &record.root {
             match self.tree(&root_ref(place)).await? {
                 Some(page) => return Ok(Some((place.clone(), page))),
-                None => self.notes.push(format!("manifest {} is not whole: another version is looked for", place.key)),
+                None => self.notes.push(format!("manifest {} is incomplete; looking for another version", place.key)),
             }
         }
         let least = record.root.as_ref().map_or(0, |root| root.ver);
@@ -199,7 +199,7 @@ impl Bucket<'_> {
             }
         }
         if record.root.is_some() {
-            self.notes.push("no manifest is whole: its segments are looked for one by one".to_owned());
+            self.notes.push("no manifest is complete; scanning the objects for its segments".to_owned());
         }
         Ok(None)
     }

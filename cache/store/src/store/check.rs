@@ -66,7 +66,7 @@ impl Store {
             Err(error) if error.kind == Kind::Exists => Ok(()),
             Err(error) => Err(error),
             Ok(()) => {
-                let detail = "a second writer was let in: the store ignores If-None-Match";
+                let detail = "a second write to the same key succeeded: the store ignores If-None-Match";
                 Err(Error::new(Kind::BadAnswer, "create", key, detail))
             }
         }
@@ -100,5 +100,5 @@ fn same(key: &str, read: &[u8], written: &[u8]) -> Result<(), Error> {
     if read == written {
         return Ok(());
     }
-    Err(Error::new(Kind::BadAnswer, "read", key, "other bytes came back than were written"))
+    Err(Error::new(Kind::BadAnswer, "read", key, "the bytes read back differ from those written"))
 }

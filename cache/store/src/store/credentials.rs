@@ -128,7 +128,7 @@ impl Aws {
 
     async fn of_role(&self) -> std::result::Result<Arc<AwsCredential>, String> {
         let Some(service) = &self.gives_role else {
-            return Err("AWS_EC2_METADATA_DISABLED turns roles of instances off".to_owned());
+            return Err("AWS_EC2_METADATA_DISABLED disables instance roles".to_owned());
         };
         let ask = async || match tokio::time::timeout(PATIENCE, service.get_credential()).await {
             Ok(asked) => asked.map_err(|error| classify(&error)),
@@ -149,13 +149,15 @@ impl Aws {
         };
         Err(match (self.role, kind) {
             (Role::Instance, Kind::Unreachable | Kind::Timeout) => {
-                "there is no instance role: no metadata service answers here".to_owned()
+                "there is no instance role: the instance metadata service does not respond".to_owned()
             }
             (Role::Instance, Kind::NotFound | Kind::BadAnswer) => "this instance has no role: attach one".to_owned(),
-            (Role::Instance, _) => format!("the instance's metadata service gives no role: {why}"),
-            (Role::Container, _) => format!("the container's role can't be had (AWS_CONTAINER_CREDENTIALS_...): {why}"),
+            (Role::Instance, _) => format!("the instance metadata service returned no role: {why}"),
+            (Role::Container, _) => {
+                format!("cannot obtain the container's role (AWS_CONTAINER_CREDENTIALS_...): {why}")
+            }
             (Role::WebIdentity | Role::Nobody, _) => {
-                format!("the role AWS_ROLE_ARN can't be had with AWS_WEB_IDENTITY_TOKEN_FILE: {why}")
+                format!("cannot assume the role AWS_ROLE_ARN with AWS_WEB_IDENTITY_TOKEN_FILE: {why}")
             }
         })
     }

@@ -56,7 +56,7 @@ impl Location {
         let invalid = |detail: String| Error::new(Kind::Invalid, "open", "the store", detail);
         let url = Url::parse(text).map_err(|e| invalid(format!("not a URL ({e}): {FORMS}")))?;
         if !url.username().is_empty() || url.password().is_some() {
-            return Err(invalid("the URL holds credentials: take them out and set them in the environment".to_owned()));
+            return Err(invalid("the URL holds credentials: remove them and set them in the environment".to_owned()));
         }
         if url.fragment().is_some() {
             return Err(invalid(format!("the URL has a # part: {FORMS}")));
@@ -173,7 +173,7 @@ impl Query {
         for (name, _) in &pairs {
             let lower = name.to_ascii_lowercase();
             if secret.iter().any(|word| lower.contains(word)) {
-                let detail = "the URL holds credentials: take them out and set them in the environment";
+                let detail = "the URL holds credentials: remove them and set them in the environment";
                 return Err(Error::new(Kind::Invalid, "open", "the store", detail));
             }
         }
@@ -200,7 +200,7 @@ impl Query {
         let bad = |detail: &str| Error::new(Kind::Invalid, "open", "the store", detail);
         let url = Url::parse(&text).map_err(|_| bad("endpoint must be http://HOST:PORT or https://HOST:PORT"))?;
         if !url.username().is_empty() || url.password().is_some() {
-            return Err(bad("the endpoint holds credentials: take them out and set them in the environment"));
+            return Err(bad("the endpoint holds credentials: remove them and set them in the environment"));
         }
         if !matches!(url.scheme(), "http" | "https") || url.host_str().is_none() {
             return Err(bad("endpoint must be http://HOST:PORT or https://HOST:PORT"));

@@ -114,7 +114,7 @@ impl Store {
         let found = tokio::time::timeout(self.inner.config.attempt_timeout.0, aws.credentials.get_credential()).await;
         let subject = self.inner.location.describe();
         match found {
-            Err(_) => Err(Error::new(Kind::Credentials, "open", subject, "the credential service does not answer")),
+            Err(_) => Err(Error::new(Kind::Credentials, "open", subject, "the credential service does not respond")),
             Ok(Err(error)) => Err(Error::from_store("open", &subject, error)),
             Ok(Ok(found)) => Ok(Some(AwsCredentials {
                 key_id: found.key_id.clone(),

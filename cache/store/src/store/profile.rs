@@ -70,8 +70,8 @@ impl Settings {
             ("sso_session", "signs in with SSO"),
             ("sso_start_url", "signs in with SSO"),
             ("login_session", "signs in with `aws login`"),
-            ("credential_process", "has a program give its keys"),
-            ("role_arn", "takes a role"),
+            ("credential_process", "uses credential_process"),
+            ("role_arn", "assumes a role"),
         ];
         match ways.iter().find(|(key, _)| self.value(key).is_some()) {
             Some((_, way)) => Found::Otherwise(way),
@@ -137,7 +137,7 @@ aws_session_token = t
         assert_eq!(found("default"), keys("b/c+d=", None));
         assert_eq!(found("tokened"), keys("s", Some("t")));
         assert_eq!(found("by-sso"), Found::Otherwise("signs in with SSO"));
-        assert_eq!(found("role"), Found::Otherwise("takes a role"));
+        assert_eq!(found("role"), Found::Otherwise("assumes a role"));
         assert_eq!((found("half"), found("none")), (Found::Nothing, Found::Nothing));
         assert_eq!(Settings(section(TEXT, "default")).value("region").as_deref(), Some("eu-west-1"));
     }

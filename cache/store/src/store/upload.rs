@@ -259,7 +259,7 @@ impl Parts {
 }
 
 fn forgotten(key: &str) -> Error {
-    let detail = "the store has forgotten the upload: write the object again";
+    let detail = "the store no longer has the multipart upload: write the object again";
     Error::new(Kind::NotFound, "write", key, detail)
 }
 

@@ -88,7 +88,7 @@ impl Store {
                 Err(Error::new(Kind::BadAnswer, task.operation, task.subject, detail))
             }
             Err(error) if error.kind == Kind::NotFound => {
-                let detail = "the store said yes, but has no such object";
+                let detail = "the store acknowledged the write, but the object does not exist";
                 Err(Error::new(Kind::BadAnswer, task.operation, task.subject, detail))
             }
             Err(error) => Err(error),

@@ -234,7 +234,7 @@ async fn a_damaged_backup_is_passed_over_and_none_at_all_is_said() {
     std::fs::write(&file, bytes).expect("writable");
     let plan = lost.plan().await;
     assert_eq!(plan.backup, old);
-    assert!(plan.notes[0].contains("an older one is"), "{:?}", plan.notes);
+    assert!(plan.notes[0].contains("using an older backup"), "{:?}", plan.notes);
     let named = Options { backup: Some(new), ..options };
     assert_eq!(lost.store.plan_recovery(&named).await.expect_err("damaged").kind, Kind::Damaged);
 }

@@ -110,7 +110,7 @@ async fn ask(pool: &Pool, server: &str) -> Result<Vec<ConditionInfo>, String> {
 
 /// Metadata may not miss them yet, or they are there and out of our reach: either way somebody must look.
 fn no_gateway(to: &Connect) -> ConditionInfo {
-    let what = format!("no gateway answers at {}; this report is from the metadata nodes", to.server.join(", "));
+    let what = format!("no gateway responds at {}; this report is from the metadata nodes", to.server.join(", "));
     let finding = Finding::new(Code::NoOwner, "gateways", what).severity(Severity::Page);
     let finding = finding.next("Start gateways, or pass a running one with --server");
     Condition { finding, since: Time::ZERO }.told(Time::ZERO, "esker cluster check")

@@ -76,9 +76,9 @@ fn trust(options: &Connect) -> Result<Trust> {
         Some(path) => bail!("{} is not a file; --ca takes the cluster's CA certificate", path.display()),
         None => match DEFAULT_CAS.iter().map(PathBuf::from).find(|path| path.is_file()) {
             Some(path) => Ok(Trust::CaFile(path)),
-            None => bail!(
-                "no certificate authority to trust: pass --ca FILE (standalone makes DATA/tls/ca.pem), or --insecure"
-            ),
+            None => {
+                bail!("no CA certificate to trust: pass --ca FILE (standalone creates DATA/tls/ca.pem), or --insecure")
+            }
         },
     }
 }

@@ -13,7 +13,7 @@ const ANSWER_MAX: u64 = 4 << 10;
 pub async fn run(http: String, ready: bool) -> Result<()> {
     let asked = tokio::time::timeout(PATIENCE, get(&http, if ready { "/readyz" } else { "/healthz" })).await;
     let answer = asked.unwrap_or_else(|late| Err(late.into()));
-    let answer = answer.with_context(|| format!("nothing answers at {http} (--http takes the node's `node.http`)"))?;
+    let answer = answer.with_context(|| format!("no response from {http} (--http takes the node's `node.http`)"))?;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
     let said = text::on_a_line(body.trim());
     match head.split(' ').nth(1) {

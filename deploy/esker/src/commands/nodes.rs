@@ -42,10 +42,10 @@ pub async fn bookie(command: BookieAdmin) -> Result<()> {
             match (undo, drained.remaining) {
                 _ if wait => drain::wait(&admin, name, drained, &output).await?,
                 _ if output.json => println!("{}", json!({ "bookie": name, "remaining": drained.remaining })),
-                (true, _) => eprintln!("{name} takes new segments again"),
-                (false, 0) => eprintln!("{name} takes no new segments, and can be stopped"),
+                (true, _) => eprintln!("{name} accepts new segments again"),
+                (false, 0) => eprintln!("{name} is drained and can be stopped"),
                 (false, left) => eprintln!(
-                    "{name} takes no new segments; {left} are still to be copied to others: `esker bookie drain {name} --wait` \
+                    "{name} is draining; {left} segments are still to be re-replicated: `esker bookie drain {name} --wait` \
                      ends when it can be stopped"
                 ),
             }
@@ -99,7 +99,7 @@ pub async fn forget(command: NodeAdmin) -> Result<()> {
     connect::connect(&connect).await?.admin().forget_node(&name).await?;
     match output.json {
         true => println!("{}", json!({ "forgotten": name })),
-        false => eprintln!("{name} is forgotten; if it is started again it counts as a new node"),
+        false => eprintln!("{name} is forgotten; if it is started again, it joins as a new node"),
     }
     Ok(())
 }
@@ -131,7 +131,7 @@ pub async fn gateway(command: GatewayAdmin) -> Result<()> {
         GatewayAdmin::Drain { name, undo, connect } => {
             let drained = connect::connect(&connect).await?.admin().drain_gateway(&name, undo).await?;
             match undo {
-                true => eprintln!("{name} takes partitions again"),
+                true => eprintln!("{name} accepts partitions again"),
                 false => eprintln!("{name} is draining; it still leads {} partitions", drained.remaining),
             }
         }

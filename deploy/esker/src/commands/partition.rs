@@ -49,7 +49,7 @@ pub async fn run(command: Partition) -> Result<()> {
                 eprintln!("{topic}/{index} is at {} already", moved.to);
             } else {
                 eprintln!(
-                    "moved {topic}/{index} from {} to {}; it took no appends for {pause_ms:.1} ms",
+                    "moved {topic}/{index} from {} to {}; writes paused for {pause_ms:.1} ms",
                     moved.from, moved.to
                 );
             }

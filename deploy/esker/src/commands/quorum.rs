@@ -40,7 +40,7 @@ pub async fn cluster(command: Cluster) -> Result<()> {
             let id = match (known, answer) {
                 (Some(id), _) => id,
                 (None, Ok(AdminReply::Born(born))) => {
-                    ClusterId::from_slice(&born.cluster).context("the node answered no cluster id")?
+                    ClusterId::from_slice(&born.cluster).context("the node returned no cluster id")?
                 }
                 (None, Ok(_)) => bail!("unexpected response from the node"),
                 (None, Err(error)) => return Err(error),
@@ -190,7 +190,7 @@ async fn status(connect: &crate::args::Connect, json: bool) -> Result<()> {
         println!("{}", silence.unwrap_or_else(|| check::headline(&status.conditions)));
     }
     println!("cluster {id}, version {}, revision {}", status.version, status.revision);
-    println!("{} topics, {} partitions ({} without owner)", status.topics, status.partitions, status.ownerless);
+    println!("{} topics, {} partitions ({} without a leader)", status.topics, status.partitions, status.ownerless);
     println!("{} on bookies, {} in objects", table::bytes(status.bookie_bytes), table::bytes(status.object_bytes));
     let mut rows = Vec::new();
     for m in &status.metadata {

@@ -65,7 +65,7 @@ fn rate(text: &str) -> Result<QuotaRate> {
         _ if value.is_empty() => None,
         (Ok(number), _) => Some(number),
         (_, Ok(bytes)) => Some(bytes.0 as f64),
-        _ => bail!("{value:?} is no number, such as 50 or 10MB"),
+        _ => bail!("{value:?} is not a number, such as 50 or 10MB"),
     };
     Ok(QuotaRate { key: key.to_owned(), rate: number })
 }

@@ -151,8 +151,8 @@ fn consent(args: &Recover, base: &Base, lives_without_backup: &[u8]) -> Result<(
     let bookies = base.bookies();
     if !bookies.is_empty() && !args.give_up_bookies {
         bail!(
-            "what storage nodes ({}) hold and no object does will not come back, even if their disks are there: see \
-             --dry-run for what is in the bucket, stop all that is left of the cluster, and say --give-up-bookies; \
+            "records that are only on the bookies ({}) will be lost, even if their disks are intact: check what is in \
+             the bucket with --dry-run, stop the remaining nodes, and add --give-up-bookies; \
              for a copy beside a running cluster use --read-only instead",
             bookies.join(", ")
         );
@@ -212,7 +212,7 @@ fn print(plan: &Plan, json: bool) -> Result<()> {
         println!("{}", point::with_loss(report, plan));
         return Ok(());
     }
-    println!("cluster {}, life {}, from backup {} of {taken}", cluster.id, plan.incarnation, plan.backup);
+    println!("cluster {}, incarnation {}, from backup {} of {taken}", cluster.id, plan.incarnation, plan.backup);
     let rows: Vec<Vec<String>> = plan
         .partitions
         .iter()
@@ -250,7 +250,7 @@ fn print(plan: &Plan, json: bool) -> Result<()> {
     }
     plan.notes.iter().for_each(|note| println!("note: {note}"));
     if !plan.bookies.is_empty() {
-        println!("given up: what storage nodes ({}) hold and no object does", plan.bookies.join(", "));
+        println!("declared lost: the records that were only on the bookies ({})", plan.bookies.join(", "));
     }
     point::print_loss(plan);
     Ok(())

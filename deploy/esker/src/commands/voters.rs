@@ -69,7 +69,7 @@ async fn either<T>(
         Err(error) => error,
     };
     if reach.way == Way::Gateways {
-        bail!("{gateways}; --metadata asks the metadata nodes themselves");
+        bail!("{gateways}; --metadata queries the metadata nodes directly");
     }
     by_metadata
         .await

@@ -91,7 +91,7 @@ impl Service for Told {
 impl Told {
     async fn answer(&self, asks: Role, frame: &Frame) -> Result<About, ErrorInfo> {
         if asks == Role::Client {
-            return Err(ErrorInfo::new(ErrorCode::NotAuthorized, "a client may not ask for this"));
+            return Err(ErrorInfo::new(ErrorCode::NotAuthorized, "clients are not allowed to send this request"));
         }
         let ask: AskAbout = frame.decode_control().map_err(|error| {
             ErrorInfo::new(ErrorCode::InvalidRequest, format!("the request does not parse: {error}"))
@@ -99,6 +99,6 @@ impl Told {
         let (process, role, boot) = (self.process.clone(), self.role, self.boot.clone());
         // Thousands of series take milliseconds, in which others want this thread.
         let told = tokio::task::spawn_blocking(move || process.tell(role, boot, ask)).await;
-        told.context("the question was dropped").map_err(|error| ErrorInfo::new(ErrorCode::Internal, error.to_string()))
+        told.context("the request was dropped").map_err(|error| ErrorInfo::new(ErrorCode::Internal, error.to_string()))
     }
 }

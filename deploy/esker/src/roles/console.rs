@@ -41,7 +41,7 @@ impl Waiting {
     pub fn serve(self, gateway: &Server, cancel: CancellationToken) -> Result<()> {
         let Self { door, advertised, trust, public_url } = self;
         let console = of_gateway(&advertised, gateway, trust, door.is_local(), public_url)?;
-        tracing::info!(url = door.url(), "the console is open");
+        tracing::info!(url = door.url(), "the console is listening");
         tokio::spawn(door.serve(console, cancel));
         Ok(())
     }

@@ -45,8 +45,8 @@ fn within(table: &str, checked: Result<(), String>) -> Result<(), String> {
 
 /// Copies of the metadata are written whole, and nobody waits for them.
 const OF_METADATA: &[Idle] = &[
-    ("metadata.objects.store.part-bytes", "a copy goes in one piece"),
-    ("metadata.objects.store.parts-in-flight", "a copy goes in one piece"),
+    ("metadata.objects.store.part-bytes", "a backup is uploaded in one request"),
+    ("metadata.objects.store.parts-in-flight", "a backup is uploaded in one request"),
     ("metadata.objects.store.foreground-requests", "`background-requests` counts"),
     ("metadata.objects.store.replay-requests", "`background-requests` counts"),
     ("metadata.objects.store.offload-requests", "`background-requests` counts"),
@@ -55,36 +55,36 @@ const OF_METADATA: &[Idle] = &[
 
 /// All sequential readers use the other pool.
 const OF_GATEWAY: &[Idle] = &[
-    ("gateway.session-ttl", "`metadata.session-ttl` of the metadata nodes counts"),
-    ("gateway.objects.cache.tail.read-ahead", "that of `gateway.objects.cache.scan` counts"),
-    ("gateway.objects.cache.tail.read-ahead-total", "that of `gateway.objects.cache.scan` counts"),
+    ("gateway.session-ttl", "`metadata.session-ttl` of the metadata nodes applies"),
+    ("gateway.objects.cache.tail.read-ahead", "the value in `gateway.objects.cache.scan` applies"),
+    ("gateway.objects.cache.tail.read-ahead-total", "the value in `gateway.objects.cache.scan` applies"),
 ];
 
 /// One process has one folder, and its roles reach each other inside it.
 const OF_STANDALONE: &[Idle] = &[
     ("gateway.quic.listen", "`--quic` counts"),
-    ("gateway.quic.cert", "the certificate in the folder of `--data` counts"),
-    ("gateway.quic.key", "the key in the folder of `--data` counts"),
+    ("gateway.quic.cert", "the certificate in the `--data` directory is used"),
+    ("gateway.quic.key", "the key in the `--data` directory is used"),
     ("gateway.kafka.listen", "`--kafka` counts"),
     ("gateway.console.listen", "the console is at `--http`"),
     ("gateway.console.cert", "the console is at `--http`"),
     ("gateway.console.key", "the console is at `--http`"),
-    ("gateway.console.ca", "the authority in the folder of `--data` counts"),
-    ("gateway.internal.listen", "the link inside the process counts"),
-    ("gateway.internal.advertised", "the link inside the process counts"),
-    ("metadata.listen", "the link inside the process counts"),
-    ("metadata.advertised", "the link inside the process counts"),
+    ("gateway.console.ca", "the CA in the `--data` directory is used"),
+    ("gateway.internal.listen", "the in-process link is used"),
+    ("gateway.internal.advertised", "the in-process link is used"),
+    ("metadata.listen", "the in-process link is used"),
+    ("metadata.advertised", "the in-process link is used"),
     ("metadata.data-dir", "`--data` counts"),
-    ("metadata.objects.url", "`gateway.objects.url` or `--object-store` counts"),
-    ("bookie.listen", "the link inside the process counts"),
-    ("bookie.advertised", "the link inside the process counts"),
+    ("metadata.objects.url", "`gateway.objects.url` or `--object-store` applies"),
+    ("bookie.listen", "the in-process link is used"),
+    ("bookie.advertised", "the in-process link is used"),
     ("bookie.data-dir", "`--data` counts"),
-    ("bookie.node-name", "the number that `--bookies` gives each counts"),
+    ("bookie.node-name", "the bookies of `--bookies` are numbered automatically"),
 ];
 
 impl RoleConfig for MetadataFile {
     const IDLE: &'static [&'static [Idle]] =
-        &[&[("node.metadata", "`esker cluster init` and `esker metadata add` say who the members are")], OF_METADATA];
+        &[&[("node.metadata", "`esker cluster init` and `esker metadata add` set the members")], OF_METADATA];
 
     fn validate(&self) -> Result<(), String> {
         within("node", self.node.validate())?;

@@ -30,7 +30,7 @@ pub fn metadata_store(network: &Network, servers: &[String]) -> Result<RemoteSto
 
 pub fn boot_id() -> Result<BootId> {
     let mut bytes = [0u8; 16];
-    SystemRandom::new().fill(&mut bytes).ok().context("the system gives no random numbers")?;
+    SystemRandom::new().fill(&mut bytes).ok().context("the operating system's random number generator failed")?;
     Ok(BootId::from_random(bytes))
 }
 

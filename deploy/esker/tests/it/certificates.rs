@@ -24,7 +24,7 @@ async fn a_disabled_admin_gets_the_reason_and_an_admin_of_a_new_ca_enables_it() 
     esker(&["user", "set", "admin", "--disabled", "true"]);
     for command in [["user", "list"], ["cluster", "check"]] {
         let output = esker(&command);
-        assert!(!String::from_utf8_lossy(&output.stderr).contains("answers"), "the gateway is not reported as down");
+        assert!(!String::from_utf8_lossy(&output.stderr).contains("responds"), "the gateway is not reported as down");
         refused(output, 1, &["\"admin\" is disabled", "esker tls issue"]);
     }
 

@@ -132,7 +132,7 @@ async fn without_gateways_metadata_is_asked_and_without_both_it_says_so() {
     world.cluster.signal("gateway-1", Signal::Kill).await.expect("killed");
     let output = world.esker(&args);
     let told = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(told.contains("no-owner") && told.contains("no gateway answers"), "{told}");
+    assert!(told.contains("no-owner") && told.contains("no gateway responds"), "{told}");
     refused(output, 1, &["operator action"]);
     world.cluster.stop("metadata-1").await.expect("stops");
     refused(world.esker(&args), 1, &["no node responds", &metadata, "--server"]);

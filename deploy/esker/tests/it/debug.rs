@@ -99,7 +99,7 @@ async fn a_half_dead_cluster_still_tells_what_it_can() {
         let bytes = &shown["bookie.journal.file-bytes"];
         assert_eq!((&bytes["value"], &bytes["source"]), (&"\"64MiB\"".into(), &"file".into()));
         assert!(bytes["place"].as_str().is_some_and(|place| place.starts_with('/')), "{bytes}");
-        refused(world.esker(&["config", "show", "--node", "bookie-2"]), 1, &["bookie-2 does not answer"]);
+        refused(world.esker(&["config", "show", "--node", "bookie-2"]), 1, &["bookie-2 does not respond"]);
         refused(world.esker(&["config", "show", "--node", "nobody"]), 1, &["there is no node named"]);
     });
     for gateway in ["gateway-1", "gateway-2"] {

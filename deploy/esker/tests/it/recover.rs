@@ -316,7 +316,7 @@ async fn a_recovery_takes_its_place_before_it_looks() {
     assert_eq!(stub.faults() - met, 1, "the claim alone");
     let output = run(&args);
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success() && said.contains("given up: what storage nodes"), "{said}");
+    assert!(output.status.success() && said.contains("declared lost: the records"), "{said}");
     assert!(stub.faults() - met > 1 && claims() == 2, "then the partitions are");
 }
 

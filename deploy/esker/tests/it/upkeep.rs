@@ -140,5 +140,5 @@ async fn the_program_itself_tells_whether_a_process_lives() {
     let health = ["health", "--http", &broker.address("http"), "--ready"];
     assert_eq!((broker.ok(&health[..3]), broker.ok(&health)), (b"ok\n".to_vec(), b"ready\n".to_vec()));
     broker.kill().await;
-    refused(broker.run(&health), 1, &["nothing answers"]);
+    refused(broker.run(&health), 1, &["no response from"]);
 }

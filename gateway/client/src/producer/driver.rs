@@ -239,7 +239,7 @@ impl Driver {
             biased;
             opened = self.open_at(&owner) => opened,
             () = tokio::time::sleep(OPEN_TRY) => silent("no answer"),
-            () = cluster.replaced(&topic, partition, &owner, STALL) => silent("another gateway owns the partition"),
+            () = cluster.replaced(&topic, partition, &owner, STALL) => silent("another gateway leads the partition"),
         };
         match opened {
             Ok(link) => {
@@ -354,7 +354,7 @@ impl Driver {
                         self.shared.free(freed);
                         self.backoff.reset();
                     }
-                    Err(_) => self.lose_link("the gateway answered out of order"),
+                    Err(_) => self.lose_link("the gateway responded out of order"),
                 }
             }
             Answer::Refused { request, error } if self.window.is_oldest(request) => {
@@ -366,7 +366,7 @@ impl Driver {
                 self.lose_link(&error.message);
                 self.heed(&error, epoch);
             }
-            Answer::Refused { .. } => self.lose_link("the gateway answered out of order"),
+            Answer::Refused { .. } => self.lose_link("the gateway responded out of order"),
             Answer::Over(reason) => {
                 let epoch = self.link.as_ref().map_or(0, |link| link.epoch);
                 self.lose_link(&reason);
@@ -432,7 +432,7 @@ impl Driver {
         let (cluster, server) = (self.shared.client.cluster.clone(), link.connection.server.clone());
         let (topic, partition) = (self.partition.topic.clone(), self.partition.partition);
         self.asked = Instant::now();
-        self.last_trouble = format!("{server} is silent");
+        self.last_trouble = format!("{server} does not respond");
         self.probe = Some(tokio::spawn(async move { cluster.look_again(&topic, partition, &server).await }));
     }
 
@@ -447,7 +447,7 @@ impl Driver {
             // The same gateway under a newer epoch: it was restarted, and this connection leads to its past.
             self.shared.client.cluster.pool.give_up(&link.connection);
         }
-        self.lose_link("the partition has a new owner");
+        self.lose_link("the partition has a new leader");
     }
 
     fn lose_link(&mut self, reason: &str) {

@@ -57,7 +57,7 @@ impl Link {
         let open = Frame::new(opcode::client::PRODUCE_OPEN, 1, &open);
         write_frame(&mut send, &open).await.map_err(|e| lost(e.to_string()))?;
         let answer = frames.next().await.map_err(|e| lost(e.to_string()))?;
-        let answer = answer.ok_or_else(|| lost("the stream ended without an answer".to_owned()))?;
+        let answer = answer.ok_or_else(|| lost("the stream ended without a response".to_owned()))?;
         if answer.is_error() {
             return Err(Error::Refused(RemoteError::of(&answer).map_err(malformed)?));
         }
@@ -92,7 +92,7 @@ impl Link {
             true => RemoteError::of(&frame).map(|error| Answer::Refused { request, error }),
             false => frame.decode_control().map(|produced| Answer::Stored { request, produced }),
         };
-        decoded.unwrap_or_else(|e| Answer::Over(format!("an answer does not parse: {e}")))
+        decoded.unwrap_or_else(|e| Answer::Over(format!("cannot parse a response: {e}")))
     }
 
     /// Ends the stream in order: everything queued reaches the gateway. For producers without acknowledgements.

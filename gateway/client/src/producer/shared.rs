@@ -75,8 +75,8 @@ impl Shared {
         let answer: InitializedProducer = call::any(&self.client.cluster, call, None).await?;
         let bad = |what: &str| Error::Protocol { server: "a gateway".to_owned(), reason: what.to_owned() };
         let fresh = Identity {
-            id: i64::try_from(answer.producer_id).map_err(|_| bad("it gave out a producer id above 2^63"))?,
-            epoch: i16::try_from(answer.epoch).map_err(|_| bad("it gave out a producer epoch above 32767"))?,
+            id: i64::try_from(answer.producer_id).map_err(|_| bad("it returned a producer id above 2^63"))?,
+            epoch: i16::try_from(answer.epoch).map_err(|_| bad("it returned a producer epoch above 32767"))?,
         };
         *identity = Some(fresh);
         Ok(fresh)

@@ -183,7 +183,7 @@ impl Reader {
     /// For good: what went wrong twice at one place would do so again.
     pub(super) fn leave_history(&mut self, reason: &str) {
         let (topic, partition) = (&self.topic, self.partition);
-        tracing::warn!(topic, partition, reason, "can't read closed segments directly: gateways serve them");
+        tracing::warn!(topic, partition, reason, "cannot read closed segments directly; reading them through gateways");
         (self.direct, self.config.history) = (None, None);
     }
 }

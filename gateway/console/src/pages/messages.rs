@@ -113,7 +113,7 @@ pub async fn bytes(
     let page = read(&caller.link.client, &topic, which.partition, at, 1).await?;
     whole(&topic, which.partition, &page.records)?;
     let found = page.records.iter().find(|record| record.offset == which.offset);
-    let record = found.ok_or_else(|| Trouble::not_found("there is no such record any more"))?;
+    let record = found.ok_or_else(|| Trouble::not_found("the record no longer exists"))?;
     let (part, bytes) = if which.key { ("key", &record.key) } else { ("value", &record.value) };
     let bytes = bytes.as_ref().ok_or_else(|| Trouble::not_found(format!("the record has no {part}")))?;
     // A topic's name has letters, digits and ._- alone; whatever else comes does not reach the header.

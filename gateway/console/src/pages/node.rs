@@ -37,7 +37,7 @@ pub async fn show(caller: Caller, Params(Which { role, name, all }): Params<Whic
     let About { build, mut settings, .. } = asked.map_err(|error| match error.code() {
         Some(ErrorCode::UnknownNode) => Trouble::not_found(error.to_string()),
         Some(ErrorCode::UnknownOpcode) => {
-            Trouble::new(axum::http::StatusCode::NOT_IMPLEMENTED, "the gateway is of an older version: upgrade it")
+            Trouble::new(axum::http::StatusCode::NOT_IMPLEMENTED, "the gateway runs an older version: upgrade it")
         }
         _ => error.into(),
     })?;

@@ -377,7 +377,7 @@ impl Request {
             Request::Delete { .. } => Response::Delete(Err(code)),
             Request::DeleteOffsets { .. } => Response::DeleteOffsets(Err(code)),
             Request::ConsumerHeartbeat(_) => {
-                let message = "the group's coordinator can't serve it now".to_owned();
+                let message = "the group coordinator is not available".to_owned();
                 Response::ConsumerHeartbeat(Err(Refused { code, message }))
             }
             Request::ConsumerDescribe { .. } => Response::ConsumerDescribe(Err(code)),

@@ -253,7 +253,7 @@ impl<R: Rules> Active<R> {
         }
         let sent = self.tail.writing().map_or(0, |writing| writing.owner.unacked().1);
         if self.pipeline.unsent_bytes() + self.enrolments.bytes() + sent >= common.config.partition_bytes {
-            let reason = format!("partition {}: too many bytes wait for an ack", common.id);
+            let reason = format!("partition {}: too many bytes are in flight", common.id);
             return common.refuse(ticket, ErrorCode::Overloaded, reason);
         }
         if self.take(now, common, incoming, false) {

@@ -289,21 +289,23 @@ pub enum Phase {
 /// Something that a person must look at; the partition stays safe and stops instead of guessing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Alarm {
-    #[error("segment {segment}: entry {entry} on {instance} has other bytes than ours; the partition is stopped")]
+    #[error("segment {segment}: entry {entry} on {instance} differs from the leader's; the partition is stopped")]
     Conflict { segment: SegmentId, entry: EntryId, instance: InstanceId },
     #[error(
-        "segment {segment}: recovery still waits for members ({answered} of {needed} answered); restart them, or \
+        "segment {segment}: recovery is waiting for bookies ({answered} of {needed} responded); restart them, or \
          declare their records lost with `esker bookie force-close`"
     )]
     NoCoverage { segment: SegmentId, answered: usize, needed: usize },
     #[error(
-        "segment {segment}: {acked} entries were acked, but members hold only {end}; bring back the missing member, or give them up with `esker bookie force-close`"
+        "segment {segment}: {acked} entries were acked, but the bookies hold only {end}; restart the missing bookie, \
+         or declare them lost with `esker bookie force-close`"
     )]
     Loss { segment: SegmentId, acked: u64, end: u64 },
     #[error(
-        "segment {segment}: entry {entry} can't be read from any member; bring them back, or give it up with `esker bookie force-close`"
+        "segment {segment}: entry {entry} cannot be read from any bookie; restart them, or declare it lost with \
+         `esker bookie force-close`"
     )]
     Unreadable { segment: SegmentId, entry: EntryId },
-    #[error("segment {segment}: the copy read back does not fit the committed record ({what})")]
+    #[error("segment {segment}: the replica does not match the committed metadata ({what})")]
     BadChain { segment: SegmentId, what: &'static str },
 }

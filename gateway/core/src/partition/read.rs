@@ -111,7 +111,7 @@ impl<R: Rules> Partition<R> {
         let Some(info) = self.common.info() else { return Err(self.not_ready()) };
         locate_closed(info, offset).or_else(|| self.locate_open(offset)).ok_or_else(|| Refusal {
             code: ErrorCode::OffsetNotAvailable,
-            reason: format!("offset {offset} is on its way between segments"),
+            reason: format!("offset {offset} is in a segment that is being closed"),
         })
     }
 
@@ -148,7 +148,7 @@ impl<R: Rules> Partition<R> {
             Stage::Recovering(_) => {
                 Refusal { code: ErrorCode::Recovering, reason: format!("partition {id} is being recovered") }
             }
-            _ => Refusal { code: ErrorCode::NotOwner, reason: format!("partition {id} is not owned here") },
+            _ => Refusal { code: ErrorCode::NotOwner, reason: format!("partition {id} is not led by this gateway") },
         }
     }
 }

@@ -100,7 +100,7 @@ struct BatchRecord {
 pub enum SnapshotError {
     #[error("producer snapshot does not parse")]
     Malformed,
-    #[error("producer snapshot has version {0}, newer than this program knows")]
+    #[error("producer snapshot has version {0}, which is newer than this release supports")]
     Version(u32),
     #[error("producer snapshot chunk {found} of {total} came where chunk {expected} was due")]
     Order { found: u32, total: u32, expected: u32 },

@@ -48,7 +48,7 @@ pub enum AdmitError {
     Fenced { id: ProducerId, epoch: i16, current: i16 },
     #[error("producer {id} sent sequence {sequence}, but {expected} is next: a batch before it is missing")]
     OutOfOrder { id: ProducerId, sequence: i32, expected: i32 },
-    #[error("producer {id} is not known here any more: its first batch must carry sequence 0, not {sequence}")]
+    #[error("producer {id} has expired in this partition: its first batch must carry sequence 0, not {sequence}")]
     UnknownProducer { id: ProducerId, sequence: i32 },
     #[error("the partition already knows {producers} producers, none of them idle for 15 minutes: try again later")]
     TooManyProducers { producers: usize },

@@ -83,7 +83,7 @@ pub fn encode(id: &str, of: &Transaction) -> KeyedRecord {
 
 /// None: a record without meaning.
 pub fn decode_key(key: &[u8]) -> Result<Option<Arc<str>>, ReplayError> {
-    let id = std::str::from_utf8(key).map_err(|_| ReplayError::Broken("an id that is no text".to_owned()))?;
+    let id = std::str::from_utf8(key).map_err(|_| ReplayError::Broken("an id that is not UTF-8".to_owned()))?;
     Ok((!id.is_empty()).then(|| id.into()))
 }
 

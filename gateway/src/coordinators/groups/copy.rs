@@ -40,7 +40,7 @@ impl Groups {
                         self.shared.metrics.copy_failures.inc();
                         // What is wrong with one is mostly wrong with all.
                         if !std::mem::replace(&mut told, true) {
-                            tracing::warn!(%partition, reason, "offsets of consumer groups could not be copied to the bucket");
+                            tracing::warn!(%partition, reason, "cannot back up committed offsets to the bucket");
                         }
                     }
                 }
@@ -136,7 +136,7 @@ pub async fn take_over(gateway: &Gateway, partition: PartitionId, coordinator: &
                 Err(error) if error.kind == Kind::NotFound && bucket.store.is_read_only() => return Err(error),
                 // An older one is better than none.
                 Err(error) if error.kind.is_loss() => {
-                    tracing::error!(%partition, %error, "a copy of the offsets of consumer groups is of no use");
+                    tracing::error!(%partition, %error, "ignoring an unreadable backup of committed offsets");
                 }
                 Err(error) => return Err(error),
             }

@@ -123,7 +123,7 @@ impl Groups {
         let partitions = TOPIC.partitions(&self.shared.gateway);
         match usize::try_from(index).ok().and_then(|index| partitions.get(index)) {
             Some(partition) => self.shared.gateway.cluster.not_owner(*partition, ErrorCode::NotOwner),
-            None => ErrorInfo::new(ErrorCode::CoordinatorUnavailable, "there is no coordinator of groups yet"),
+            None => ErrorInfo::new(ErrorCode::CoordinatorUnavailable, "the group coordinator is not available yet"),
         }
     }
 

@@ -66,13 +66,13 @@ impl<G: Guest> Host<G> {
                 Err(error @ LoadError::Read(_)) => {
                     if told.elapsed() >= BROKEN_RETRY {
                         told = Instant::now();
-                        tracing::warn!(partition = %self.handle.id, %error, "{} wait: their log can't be read yet", G::WHAT);
+                        tracing::warn!(partition = %self.handle.id, %error, "{} are unavailable: their log cannot be read yet", G::WHAT);
                     }
                     RETRY
                 }
                 Err(error) => {
                     self.standing.broken();
-                    tracing::error!(partition = %self.handle.id, %error, "the log of {} can't be understood: they are not served", G::WHAT);
+                    tracing::error!(partition = %self.handle.id, %error, "cannot parse the log of {}; they are unavailable", G::WHAT);
                     BROKEN_RETRY
                 }
             };

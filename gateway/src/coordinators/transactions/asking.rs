@@ -113,7 +113,7 @@ impl Transactions {
 
     /// Another gateway asks.
     pub async fn serve(&self, request: TransactionRequest) -> Result<TransactionAnswer, ErrorInfo> {
-        let bad = || ErrorInfo::new(ErrorCode::InvalidRequest, "a question about a transaction that does not parse");
+        let bad = || ErrorInfo::new(ErrorCode::InvalidRequest, "cannot parse a transaction request");
         if let Some(TransactionQuestion::TakeBack(request)) = &request.question {
             let (coordinator, identity) = hanging::of_wire(request).ok_or_else(bad)?;
             let number = self.take_back_here(coordinator, identity).await?.into();
@@ -133,13 +133,13 @@ impl Transactions {
             Question::Enrol(enrol) => match self.call(Request::Enrol(enrol)).await {
                 Response::Enrolled(Ok(number)) => Ok(Answer::Enrolled(Ok(number))),
                 Response::Enrolled(Err(code)) => Err(ErrorInfo::new(code, "the producer has no such transaction")),
-                _ => Err(ErrorInfo::new(ErrorCode::Internal, "a coordinator answered with something else")),
+                _ => Err(ErrorInfo::new(ErrorCode::Internal, "unexpected response from a coordinator")),
             },
             Question::End(end) if self.shared.groups.keeps(end.partition) => {
                 match self.shared.groups.ask(end.partition, groups::Request::End(end)).await {
                     Ok(groups::Response::Ended) => Ok(Answer::Ended),
-                    Ok(_) => Err(ErrorInfo::new(ErrorCode::Internal, "a coordinator answered with something else")),
-                    Err(code) => Err(ErrorInfo::new(code, "the coordinator of groups can't take it now")),
+                    Ok(_) => Err(ErrorInfo::new(ErrorCode::Internal, "unexpected response from a coordinator")),
+                    Err(code) => Err(ErrorInfo::new(code, "the group coordinator is not available")),
                 }
             }
             Question::End(end) => {

@@ -89,8 +89,8 @@ impl Transactions {
         match answer.unwrap_or_else(|(request, code)| request.refuse(code)) {
             Response::Aborted(Ok(())) => Ok(true),
             Response::Aborted(Err(ErrorCode::UnknownTransactionalId)) => Ok(false),
-            Response::Aborted(Err(code)) => Err(ErrorInfo::new(code, "a coordinator of transactions can't answer now")),
-            _ => Err(ErrorInfo::new(ErrorCode::Internal, "a coordinator answered with something else")),
+            Response::Aborted(Err(code)) => Err(ErrorInfo::new(code, "a transaction coordinator is not available")),
+            _ => Err(ErrorInfo::new(ErrorCode::Internal, "unexpected response from a coordinator")),
         }
     }
 }

@@ -98,7 +98,9 @@ impl Transactions {
     pub fn elsewhere(&self, id: &str, code: ErrorCode) -> ErrorInfo {
         match TOPIC.partition_of(&self.shared.gateway, id) {
             Some(partition) => self.shared.gateway.cluster.not_owner(partition, code),
-            None => ErrorInfo::new(ErrorCode::CoordinatorUnavailable, "there is no coordinator of transactions yet"),
+            None => {
+                ErrorInfo::new(ErrorCode::CoordinatorUnavailable, "the transaction coordinator is not available yet")
+            }
         }
     }
 

@@ -25,7 +25,9 @@ pub fn describe(session: &Session, request: describe_cluster::Request) -> descri
     if request.endpoint_type != 1 {
         return describe_cluster::Response {
             error_code: code::UNSUPPORTED_ENDPOINT_TYPE,
-            error_message: Some("only brokers can be asked for: there are no controllers to connect to".to_owned()),
+            error_message: Some(
+                "only the broker endpoint type is supported: controllers have no Kafka listener".to_owned(),
+            ),
             ..Default::default()
         };
     }
@@ -69,7 +71,7 @@ pub fn elect(session: &Session, request: elect_leaders::Request) -> elect_leader
             let (error_code, error_message) = match partitions::record(session, &topic.topic, *index) {
                 // Version 0 has no top-level error.
                 _ if !allowed => (error_code, None),
-                Ok(_) => (code::ELECTION_NOT_NEEDED, Some("leaders are chosen by the cluster itself".to_owned())),
+                Ok(_) => (code::ELECTION_NOT_NEEDED, Some("leaders are assigned automatically".to_owned())),
                 Err(error) => (errors::general(&error), message(&error)),
             };
             elect_leaders::Partition { partition_id: *index, error_code, error_message }
@@ -110,7 +112,7 @@ async fn move_to(session: &Session, topic: &str, index: i32, replicas: Option<&[
     let gateway = session.gateway();
     let record = partitions::record(session, topic, index).map_err(general)?;
     let Some(replicas) = replicas else {
-        return Err(refuse(code::NO_REASSIGNMENT_IN_PROGRESS, "moves are done when they are answered"));
+        return Err(refuse(code::NO_REASSIGNMENT_IN_PROGRESS, "a reassignment is complete when its response is sent"));
     };
     let distinct: BTreeSet<i32> = replicas.iter().copied().collect();
     let all: BTreeSet<i32> =

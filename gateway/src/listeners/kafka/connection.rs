@@ -103,7 +103,7 @@ enum Fault {
     Decode { api: &'static str, version: i16, source: DecodeError },
     #[error(transparent)]
     Header(#[from] DecodeError),
-    #[error("{api} with partitions that would take {bytes} bytes while it is answered, {} are the most", SPREAD_MAX)]
+    #[error("{api} with partitions that would take {bytes} bytes of memory; the limit is {}", SPREAD_MAX)]
     Spread { api: &'static str, bytes: usize },
     #[error("its session expired without reauthentication")]
     LoginOver,

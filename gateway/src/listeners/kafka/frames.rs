@@ -19,7 +19,7 @@ pub enum FrameError {
     Length { says: i32, max: usize },
     #[error("the connection ended inside a request")]
     Truncated,
-    #[error("nothing came within {0:?}")]
+    #[error("no request within {0:?}")]
     Deadline(Duration),
     #[error("the connection broke: {0}")]
     Io(#[from] std::io::Error),

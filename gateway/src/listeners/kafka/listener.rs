@@ -183,7 +183,7 @@ pub async fn accept(door: Arc<KafkaDoor>) {
             Err(error) => {
                 failures = failures.saturating_add(1);
                 if failures.is_power_of_two() {
-                    tracing::warn!(%error, failures, "connections of Kafka clients can't be taken: they wait");
+                    tracing::warn!(%error, failures, "cannot accept Kafka connections; retrying");
                 }
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;

@@ -132,8 +132,9 @@ pub async fn closed(
 /// Sends the client back to the owner, as a follower does that is behind.
 pub fn back(offset: Offset, news: News) -> ErrorInfo {
     let News { log_start, high_watermark, .. } = news;
-    let message =
-        format!("offset {offset} is not in what is closed here, [{log_start}, {high_watermark}): ask the owner");
+    let message = format!(
+        "offset {offset} is outside the closed segments [{log_start}, {high_watermark}): fetch from the leader"
+    );
     ErrorInfo::new(ErrorCode::OffsetNotAvailable, message)
 }
 

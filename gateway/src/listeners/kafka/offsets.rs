@@ -56,7 +56,7 @@ pub async fn answer(session: &Session, call: &Call, request: list_offsets::Reque
             let found = match seen.insert((topic.name.clone(), asked.partition_index)) {
                 true if !has_word(asked.timestamp, call.version) => Err(ErrorInfo::new(
                     ErrorCode::UnsupportedVersion,
-                    format!("timestamp {} means nothing in version {}", asked.timestamp, call.version),
+                    format!("timestamp {} is not valid in version {}", asked.timestamp, call.version),
                 )),
                 true => {
                     within(give_up, find(session, &topic.name, &asked, (request.isolation_level == COMMITTED, until)))

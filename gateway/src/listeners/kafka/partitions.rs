@@ -68,10 +68,11 @@ pub fn check_epoch(claimed: i32, news: News) -> Result<(), ErrorInfo> {
     let ours = i64::from(news.epoch.0);
     match i64::from(claimed) {
         -1 => Ok(()),
-        epoch if epoch < ours => Err(ErrorInfo::new(ErrorCode::FencedEpoch, format!("leader epoch {epoch} is over"))),
-        epoch if epoch > ours => {
-            Err(ErrorInfo::new(ErrorCode::UnknownEpoch, format!("leader epoch {epoch} has not come here yet")))
-        }
+        epoch if epoch < ours => Err(ErrorInfo::new(ErrorCode::FencedEpoch, format!("leader epoch {epoch} is fenced"))),
+        epoch if epoch > ours => Err(ErrorInfo::new(
+            ErrorCode::UnknownEpoch,
+            format!("leader epoch {epoch} is not known to this gateway yet"),
+        )),
         _ => Ok(()),
     }
 }

@@ -231,7 +231,7 @@ async fn settle(
             return refused(session, index, code::NOT_LEADER_OR_FOLLOWER, message, Some(handle.id));
         }
         Err(_) => {
-            let message = "not acknowledged within the request's timeout; it may be later".to_owned();
+            let message = "not acknowledged within the request's timeout; it may still be stored".to_owned();
             return refused(session, index, code::REQUEST_TIMED_OUT, message, None);
         }
     };

@@ -42,10 +42,7 @@ pub fn describe(session: &Session, request: describe_api::Request) -> describe_a
             && matches!((component.match_type, &component._match), (EXACT, Some(_)) | (DEFAULT | ANY, None))
     };
     if !request.components.iter().all(known) {
-        return failed(
-            code::INVALID_REQUEST,
-            "quotas are looked for by user, client-id and ip: by name, default or any",
-        );
+        return failed(code::INVALID_REQUEST, "a quota filter matches user, client-id and ip, by name, default or any");
     }
     // Kafka's protocol has no entity type for tenants.
     let wanted = all.iter().filter(|quota| quota.whom.tenant.is_none() && means(&request, &quota.whom));
@@ -96,7 +93,7 @@ fn change(asked: &alter_api::RequestEntry) -> Result<QuotaChange, ErrorInfo> {
             USER => &mut whom.user,
             CLIENT => &mut whom.client,
             ADDRESS => &mut whom.address,
-            other => return Err(invalid(format!("there are no quotas by {other:?}"))),
+            other => return Err(invalid(format!("unsupported quota entity type {other:?}"))),
         };
         if entity.entity_name.as_deref() == Some("") || part.is_some() {
             return Err(invalid("each part of a quota's entity has one name, and none is the default"));

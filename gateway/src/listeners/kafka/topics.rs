@@ -54,7 +54,7 @@ fn new_topic(topic: create_topics::RequestTopic) -> Result<NewTopic, ErrorInfo> 
         (-1, assigned) => Some(assigned as u32),
         (count, 0) => return Err(ErrorInfo::new(ErrorCode::InvalidPartitions, format!("{count} partitions"))),
         _ => {
-            let both = "give either a number of partitions or where each shall be, not both";
+            let both = "specify either a partition count or replica assignments, not both";
             return Err(ErrorInfo::new(ErrorCode::InvalidRequest, both));
         }
     };

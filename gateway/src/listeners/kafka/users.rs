@@ -37,7 +37,7 @@ pub fn describe(session: &Session, request: describe_api::Request) -> describe_a
     for (user, times) in named {
         let (error_code, reason) = match results.contains_key(&user) {
             _ if times > 1 => (code::DUPLICATE_RESOURCE, "the user is named twice in the request"),
-            false => (code::RESOURCE_NOT_FOUND, "there is no password of such a user"),
+            false => (code::RESOURCE_NOT_FOUND, "the user has no SCRAM credential"),
             true => continue,
         };
         let error_message = Some(reason.to_owned());

@@ -117,6 +117,6 @@ fn only<T>(mut outcomes: Vec<Result<T, ErrorInfo>>) -> Result<T, ErrorInfo> {
 }
 
 pub fn unknown_opcode(frame: &Frame) -> Frame {
-    let message = format!("opcode {} is not known here: the client is of another version", frame.opcode);
+    let message = format!("opcode {} is not supported: the client is newer than this gateway", frame.opcode);
     frame.error_answer(&ErrorInfo::new(ErrorCode::UnknownOpcode, message))
 }

@@ -108,7 +108,7 @@ pub async fn accept(door: Arc<Door>) {
                 running.gateway.telemetry.metrics.connections.inc();
                 cancel.run_until_cancelled(serve(&running, &connection, lane)).await;
                 running.gateway.telemetry.metrics.connections.dec();
-                close(&connection, ErrorCode::ShuttingDown, "the connection is over");
+                close(&connection, ErrorCode::ShuttingDown, "the connection is closed");
             }
         });
     }

@@ -27,7 +27,7 @@ pub enum StreamError {
     Frame(#[from] FrameError),
     #[error("the stream ended inside a frame")]
     Truncated,
-    #[error("no frame came within {0:?}")]
+    #[error("no frame within {0:?}")]
     Deadline(Duration),
     #[error("the stream broke: {0}")]
     Read(#[from] quinn::ReadError),

@@ -78,7 +78,7 @@ impl<'a> Login<'a> {
                 let answer = LoginAnswer { token: answer, done: true, lifetime_ms };
                 Answered { frame: Some(frame.answer(&answer)), outcome: Ok(Some(who)) }
             }
-            Ok(Step::In { .. }) => refused("the connection is another user's".to_owned()),
+            Ok(Step::In { .. }) => refused("reauthentication must use the same user".to_owned()),
             Err(why) => {
                 self.gateway.telemetry.metrics.logins_refused.inc();
                 self.gateway.security.audit.login_refused(attempt, exchange.user(), exchange.reason());
@@ -101,7 +101,7 @@ pub async fn log_in(
     let exchange = async {
         loop {
             let received = reader.next().await.map_err(|error| error.to_string())?;
-            let frame = received.ok_or("the client left before it logged in")?.frame;
+            let frame = received.ok_or("the client disconnected before it authenticated")?.frame;
             if frame.opcode != opcode::LOGIN {
                 return Err("this gateway requires authentication first".to_owned());
             }

@@ -231,7 +231,8 @@ impl Reading {
         {
             if from <= self.offset {
                 let message = format!(
-                    "records from offset {from} on were written in a transaction or are compacted, which this client can't read: take a newer one"
+                    "records from offset {from} on were written in a transaction or are compacted, which this client \
+                     cannot read: upgrade it"
                 );
                 return Err(Stop::Error(ErrorInfo::new(ErrorCode::UnsupportedVersion, message)));
             }

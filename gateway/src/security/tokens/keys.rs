@@ -99,7 +99,7 @@ async fn read(from: &str) -> Result<JwkSet, String> {
         false => tokio::fs::read(from).await.map_err(|error| error.to_string())?,
     };
     let text = esker_text::read_from(&bytes[..]).map_err(|error| error.to_string())?;
-    serde_json::from_str(&text).map_err(|error| format!("it is no set of keys (JWKS): {error}"))
+    serde_json::from_str(&text).map_err(|error| format!("it is not a JWKS: {error}"))
 }
 
 async fn fetch(from: &str) -> Result<Vec<u8>, reqwest::Error> {

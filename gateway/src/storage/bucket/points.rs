@@ -52,7 +52,7 @@ impl PointState {
         );
         registry.register(
             "recovery_point_max_age_seconds",
-            "The configured bound on that age; 0 if there is none",
+            "The configured limit of that age; 0 if there is none",
             state.max_age_seconds.clone(),
         );
         registry.register("recovery_points", "Recovery points written to the bucket", state.written.clone());

@@ -105,7 +105,7 @@ impl Writer<'_> {
         while !self.owner.is_everywhere() && Instant::now() < until {
             self.wait(Some(until)).await?;
         }
-        self.owner.whole().ok_or_else(|| format!("segment {} is not whole any more", self.segment))
+        self.owner.whole().ok_or_else(|| format!("segment {} is no longer complete", self.segment))
     }
 
     /// For an answer, or until something is due.
@@ -116,7 +116,7 @@ impl Writer<'_> {
             Ok(Some(BookieEvent::Add(answer))) => self.owner.on_answer(clock.now(), &answer),
             Ok(Some(BookieEvent::Link { instance, up, .. })) => self.owner.on_link(clock.now(), instance, up),
             Ok(Some(BookieEvent::Fence(_))) => {}
-            Ok(None) => return Err("the gateway stops".to_owned()),
+            Ok(None) => return Err("the gateway is stopping".to_owned()),
             Err(_) => self.owner.tick(clock.now()),
         }
         self.perform()
@@ -127,7 +127,7 @@ impl Writer<'_> {
             match effect {
                 OwnerEffect::Send(add) => self.writers.client.add(&add),
                 OwnerEffect::Acked(_) | OwnerEffect::Abandoned { .. } => {}
-                OwnerEffect::QuorumLost => return Err("too few bookies take it".to_owned()),
+                OwnerEffect::QuorumLost => return Err("too few bookies are writable".to_owned()),
                 OwnerEffect::Fenced { max_epoch } => return Err(format!("epoch {max_epoch} has fenced the partition")),
                 OwnerEffect::Conflict { member, entry } => {
                     return Err(format!("bookie {} holds another entry {entry} of {}", member.bookie, self.segment));

@@ -20,7 +20,7 @@ pub(super) async fn claimed(gateway: &Gateway, bucket: &Bucket) {
         };
         // A reason is told once, however often it is met.
         if told.as_ref() != Some(&reason) {
-            tracing::warn!(reason, "the bucket can't be used yet: segments stay on bookies");
+            tracing::warn!(reason, "cannot use the bucket yet; segments stay on bookies");
             told = Some(reason);
         }
         gateway.telemetry.metrics.offload_failures.inc();

@@ -52,7 +52,7 @@ impl Work {
             return rest(None);
         };
         let top = self.bucket.reader.page(&root_ref(root), For::Scan).await?;
-        let Page::Root(top) = &*top else { return Err(Failure::Other(format!("{} is no root page", root.key))) };
+        let Page::Root(top) = &*top else { return Err(Failure::Other(format!("{} is not a root page", root.key))) };
         let manifest = Some(Manifest { entries: self.listed(top).await?, cleaned: top.cleaned.clone() });
         let rows_upto = self.compactor.rows_upto(id).filter(|_| !is_offloaded);
         let scope = Scope { info, manifest, rows_upto, version: self.compactor.cluster_version() };

@@ -59,7 +59,7 @@ impl Work {
                     let read = read.map_err(|failure| Failed { by: Some(at), failure })?;
                     let entries = read.map_err(|error| by(&error))?;
                     if entries.is_empty() {
-                        return Err(by(&format_args!("bookies gave nothing of segment {segment}")));
+                        return Err(by(&format_args!("bookies returned no entry of segment {segment}")));
                     }
                     next += entries.len() as EntryId;
                     let (back, chunks, chain) = encode(encoder, entries, moved).await.map_err(|error| by(&error))?;

@@ -14,7 +14,7 @@ impl Work {
     /// Deletes what versions up to `upto_ver` let go. Again is harmless.
     pub(super) async fn empty(&self, root: &RootPlace, upto_ver: u64) -> Result<Vec<Grave>, Failure> {
         let page = self.bucket.reader.page(&root_ref(root), For::Scan).await?;
-        let Page::Root(page) = &*page else { return Err(Failure::Other(format!("{} is no root page", root.key))) };
+        let Page::Root(page) = &*page else { return Err(Failure::Other(format!("{} is not a root page", root.key))) };
         let due: Vec<Grave> = page.graveyard.iter().filter(|g| g.ver <= upto_ver).take(EMPTY_MAX).cloned().collect();
         for grave in &due {
             // Whoever recovers the cluster from the bucket stands on what is there when its claim is: before each step,

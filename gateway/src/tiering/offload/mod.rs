@@ -327,7 +327,10 @@ impl Driver {
                     for ((_, tier), event) in members.iter_mut().zip(events) {
                         event.into_iter().for_each(|event| tier.on(event));
                     }
-                    refused.then(|| Failed { by: None, failure: Failure::other("metadata refused the step") })
+                    refused.then(|| Failed {
+                        by: None,
+                        failure: Failure::other("the metadata quorum rejected the offload step"),
+                    })
                 }
                 Ok(Err(failed)) => Some(failed),
                 Err(_) => {
@@ -374,7 +377,7 @@ impl Driver {
         match failure {
             Failure::Store(error) => self.spell.failed(&error),
             Failure::Other(reason) if tries >= 4 && tries.is_power_of_two() => {
-                tracing::warn!(partition = %culprit, tries, reason, "history of a partition can't move; it is tried again");
+                tracing::warn!(partition = %culprit, tries, reason, "cannot offload a partition; retrying");
             }
             Failure::Other(reason) => {
                 tracing::debug!(partition = %culprit, reason, "a step failed; it is tried again");

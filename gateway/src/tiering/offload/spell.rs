@@ -25,12 +25,12 @@ impl Spell {
             return;
         }
         self.told = Some(now);
-        tracing::warn!(%reason, failures = self.failures, "the bucket does not work: segments stay on bookies until it does");
+        tracing::warn!(%reason, failures = self.failures, "the bucket is unavailable; segments stay on bookies until it recovers");
     }
 
     pub fn worked(&mut self) {
         let Some(since) = self.since.take() else { return };
-        tracing::info!(seconds = since.elapsed().as_secs(), failures = self.failures, "the bucket works again");
+        tracing::info!(seconds = since.elapsed().as_secs(), failures = self.failures, "the bucket is available again");
         self.failures = 0;
     }
 }

@@ -72,7 +72,7 @@ pub(super) async fn run(gateway: Arc<Gateway>, bucket: Bucket, cancel: Cancellat
         if let Err(reason) = &swept {
             let failures = pace.failures + 1;
             match failures.is_power_of_two() {
-                true => tracing::warn!(reason, failures, "the bucket can't be swept: what leaked stays in it"),
+                true => tracing::warn!(reason, failures, "cannot sweep the bucket; unreferenced objects remain"),
                 false => tracing::debug!(reason, failures, "the bucket still can't be swept"),
             }
         }
@@ -156,7 +156,7 @@ async fn sweep_deleted(gateway: &Gateway, bucket: &Bucket, from: WallMs) -> Resu
         for incarnation in 0..=newest {
             let swept = sweep_folder(gateway, bucket, &format!("{incarnation}/{id}")).await?;
             if swept.leaked > 0 {
-                tracing::info!(partition = %id, objects = swept.leaked, "a deleted partition left the bucket");
+                tracing::info!(partition = %id, objects = swept.leaked, "removed a deleted partition from the bucket");
             }
         }
     }
@@ -241,7 +241,7 @@ async fn up_to_date(gateway: &Gateway, partition: PartitionId) -> Result<(), Str
             gateway.cluster.view.reached(answer.revision).await;
             Ok(())
         }
-        _ => Err("metadata answered another question".to_owned()),
+        _ => Err("unexpected response from the metadata quorum".to_owned()),
     }
 }
 

@@ -83,7 +83,7 @@ impl Points {
         bucket.points.max_age_seconds.set(seconds(max_age));
         let late = age.filter(|age| !max_age.is_zero() && *age > max_age).map(|age| {
             let (age, max_age) = (Spoken(age), Spoken(max_age));
-            let what = format!("records of the last {age} may not be restorable, the bound is {max_age}");
+            let what = format!("records of the last {age} may not be restorable; the limit is {max_age}");
             let why = Some(progress.waits_for).filter(|why| !why.is_empty());
             Finding::new(Code::RecoveryPointLate, "cluster", why.map_or(what.clone(), |why| format!("{what}; {why}")))
         });

@@ -138,7 +138,7 @@ impl Shard {
         let slot = self.slots.get_mut(&handle.id).filter(|slot| Arc::ptr_eq(&slot.handle, &handle));
         let Some(slot) = slot else {
             // The stream is gone if nobody listens.
-            let _ = reply.send(refuse(ErrorCode::NotOwner, "this gateway does not own the partition"));
+            let _ = reply.send(refuse(ErrorCode::NotOwner, "this gateway does not lead the partition"));
             return;
         };
         if !slot.core.has_unacked() {
@@ -227,7 +227,7 @@ impl Shard {
         event: impl FnOnce(Ticket) -> Event,
     ) {
         let Some(slot) = self.slots.get_mut(&partition) else {
-            let _ = reply.send(refuse(ErrorCode::NotOwner, "this gateway does not own the partition"));
+            let _ = reply.send(refuse(ErrorCode::NotOwner, "this gateway does not lead the partition"));
             return;
         };
         let ticket = slot.tickets.open(reply, Default::default(), now + self.services.append_timeout);

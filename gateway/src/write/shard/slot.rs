@@ -91,7 +91,7 @@ impl Slot {
     /// Bookies were looked for and too few were found.
     pub fn starve(&mut self, now: Time, id: PartitionId, reason: String) {
         if self.starved.as_ref().is_none_or(|starved| starved.reason != reason) {
-            tracing::warn!(partition = %id, reason, "no place for a segment");
+            tracing::warn!(partition = %id, reason, "cannot place a segment");
         }
         let since = self.starved.as_ref().map_or(now, |starved| starved.since);
         self.starved = Some(Starved { since, reason });

@@ -29,7 +29,7 @@ pub enum BatchError {
     Producer { id: i64, epoch: i16, sequence: i32 },
     #[error("{0:?} data does not decompress")]
     Decompress(Compression),
-    #[error("the records can't be compressed by {0:?}: memory is short")]
+    #[error("the records can't be compressed by {0:?}: out of memory")]
     Compress(Compression),
     #[error("{compression:?} data of {from} bytes decompresses to more than {max} bytes")]
     DecompressedTooLarge { compression: Compression, from: usize, max: usize },

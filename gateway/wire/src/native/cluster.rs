@@ -89,9 +89,9 @@ impl ClusterStatus {
         let silent: Vec<&str> = bookies.chain(gateways.map(|gateway| gateway.name.as_str())).collect();
         match silent.as_slice() {
             [] => None,
-            [one] => Some(format!("{one} does not answer; this becomes a condition if it lasts")),
+            [one] => Some(format!("{one} does not respond; this becomes a condition if it lasts")),
             [one, others @ ..] => {
-                Some(format!("{one} and {} more don't answer; this becomes a condition if it lasts", others.len()))
+                Some(format!("{one} and {} more do not respond; this becomes a condition if it lasts", others.len()))
             }
         }
     }
@@ -263,8 +263,8 @@ mod tests {
         status.gateways.push(gateway("g1", true));
         assert_eq!(status.silence(), None);
         status.bookies.push(bookie("b2", "gone"));
-        assert!(status.silence().is_some_and(|text| text.starts_with("b2 does not answer")));
+        assert!(status.silence().is_some_and(|text| text.starts_with("b2 does not respond")));
         status.gateways.push(gateway("g2", false));
-        assert!(status.silence().is_some_and(|text| text.starts_with("b2 and 1 more don't answer")));
+        assert!(status.silence().is_some_and(|text| text.starts_with("b2 and 1 more do not respond")));
     }
 }

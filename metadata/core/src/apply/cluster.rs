@@ -33,7 +33,10 @@ impl Tx<'_> {
             return Err(Reject::new(ErrorCode::InvalidConfig, "the default quorum is not 1 <= ack <= write <= 7"));
         }
         if !(1..=DEFAULT_PARTITIONS_MAX).contains(&c.default_partitions) {
-            let reason = format!("{} partitions by default; 1 to {DEFAULT_PARTITIONS_MAX} fit", c.default_partitions);
+            let reason = format!(
+                "{} partitions by default; the default must be 1 to {DEFAULT_PARTITIONS_MAX}",
+                c.default_partitions
+            );
             return Err(Reject::new(ErrorCode::InvalidPartitions, reason));
         }
         let version = if c.version == 0 { UNNAMED_VERSION } else { c.version };
@@ -68,7 +71,7 @@ impl Tx<'_> {
         let gateways = self.state.gateways().filter(|g| g.session.is_some()).map(|g| (&g.name, g.version));
         let bookies = self.state.bookies().filter(|b| b.session.is_some()).map(|b| (&b.name, b.version));
         if let Some((name, version)) = gateways.chain(bookies).find(|(_, version)| *version < c.version) {
-            let reason = format!("node {name} knows versions up to {version}: upgrade or stop it first");
+            let reason = format!("node {name} supports versions up to {version}: upgrade or stop it first");
             return Err(Reject::new(ErrorCode::NewerVersion, reason));
         }
         let noted_before = cluster.version >= NODES_VERSION;

@@ -36,7 +36,7 @@ impl Tx<'_> {
         let old = self.state.live_intent(c.segment, c.member.instance).map(|intent| intent.expires);
         self.drop_expired_intents();
         if old.is_none() && self.state.intents().len() >= INTENTS_MAX {
-            let reason = format!("{INTENTS_MAX} copies are in the making already: wait until some are done");
+            let reason = format!("{INTENTS_MAX} replicas are being created already: retry later");
             return Err(Reject::new(ErrorCode::Overloaded, reason));
         }
         let expires = old.map_or(until, |old| old.max(until));

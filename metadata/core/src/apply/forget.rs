@@ -54,7 +54,7 @@ impl Tx<'_> {
             let topic = record.and_then(|p| Some((self.state.topic(p.topic)?.name.clone(), p.index)));
             let (topic, index) = topic.unwrap_or_default();
             let reason = format!(
-                "bookie {:?} may have records that too few others have, for example of {topic}/{index}: start it, \
+                "bookie {:?} may hold under-replicated records, for example of {topic}/{index}: start it, \
                  or wait until they are re-replicated; if it is permanently lost and they have no other replica, \
                  run `esker bookie force-close {topic}/{index}`",
                 bookie.name

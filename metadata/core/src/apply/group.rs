@@ -28,7 +28,7 @@ impl Tx<'_> {
         let old = self.state.group(&c.name).map_or(GroupSettings::NONE, |group| group.settings.clone());
         let settings = old.with(&c.settings)?;
         if old == GroupSettings::NONE && settings != old && self.state.groups().len() >= GROUPS_MAX {
-            let reason = format!("{GROUPS_MAX} groups have settings of their own, as many as may");
+            let reason = format!("{GROUPS_MAX} groups have their own configs, which is the limit");
             return Err(Reject::new(ErrorCode::InvalidConfig, reason));
         }
         if !c.validate_only && settings != old {

@@ -290,8 +290,10 @@ impl Tx<'_> {
         if version >= cluster.version {
             return Ok(());
         }
-        let reason =
-            format!("the cluster writes version {}, node {name:?} knows up to {version}: upgrade it", cluster.version);
+        let reason = format!(
+            "the cluster writes version {}, node {name:?} supports up to {version}: upgrade it",
+            cluster.version
+        );
         Err(Reject::new(ErrorCode::NewerVersion, reason))
     }
 }

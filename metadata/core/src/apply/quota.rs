@@ -36,13 +36,15 @@ impl Tx<'_> {
         }
         let fits = |kind| tenant.is_some() || (kind == QuotaKind::Connections) == address.is_some();
         if !c.values.iter().all(|value| fits(value.kind)) {
-            return invalid("addresses have a quota of connections, users and client ids of bytes, time and changes");
+            return invalid(
+                "connection_creation_rate applies to addresses and tenants; the other quotas apply to users, client ids and tenants",
+            );
         }
         let old = self.state.quota_of(&c.whom).cloned();
         let mut new = old.as_deref().cloned().unwrap_or_else(|| QuotaRecord::none(c.whom.clone()));
         c.values.iter().for_each(|value| new.set(value.kind, value.rate));
         if old.is_none() && !new.is_empty() && self.state.quotas().len() >= QUOTAS_MAX {
-            let reason = format!("there are {QUOTAS_MAX} quotas, as many as may");
+            let reason = format!("the limit of {QUOTAS_MAX} quotas is reached");
             return Err(Reject::new(ErrorCode::PolicyViolation, reason));
         }
         if !c.validate_only && old.as_deref() != Some(&new) {

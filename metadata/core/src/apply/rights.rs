@@ -26,7 +26,7 @@ impl Tx<'_> {
     pub(super) fn may_alter_rights(&self, by: Option<&Asker>, name: Option<&str>) -> Result<(), Reject> {
         self.since(RIGHTS_VERSION, "users and ACLs need")?;
         let Some(by) = by else { return Ok(()) };
-        let host = by.host.parse().map_err(|_| Reject::precondition(format!("{:?} is no address", by.host)))?;
+        let host = by.host.parse().map_err(|_| Reject::precondition(format!("{:?} is not an IP address", by.host)))?;
         let names = [by.name.as_str()];
         let caller = Caller::new(&names, host);
         // Older voters apply the ACLs of a disabled user, and old logs must replay to the same state.
@@ -35,7 +35,10 @@ impl Tx<'_> {
             && self.state.rules().allow(caller, Operation::Alter, ResourceKind::Cluster, CLUSTER_NAME);
         match by_old_rule || self.state.may_alter_rights(caller, name) {
             true => Ok(()),
-            false => Err(Reject::new(ErrorCode::NotAuthorized, format!("{} may not alter the cluster", by.name))),
+            false => Err(Reject::new(
+                ErrorCode::NotAuthorized,
+                format!("{} lacks the Alter permission on the cluster", by.name),
+            )),
         }
     }
 
@@ -94,7 +97,7 @@ impl Tx<'_> {
         }
         let theirs = |tenant: &String| ruled.as_ref().is_none_or(|ruled| ruled == tenant);
         if !old.iter().map(|old| &old.tenant).chain(&c.tenant).all(theirs) {
-            let reason = format!("user {:?} is not of the tenant that you look after", c.name);
+            let reason = format!("user {:?} does not belong to your tenant", c.name);
             return Err(Reject::new(ErrorCode::NotAuthorized, reason));
         }
         let isolates = self.cluster().version >= ISOLATION_VERSION;

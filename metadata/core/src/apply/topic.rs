@@ -80,7 +80,7 @@ impl Tx<'_> {
             ..topic.settings.clone()
         };
         if topic.internal && settings != only_quorum {
-            let reason = format!("{:?} belongs to the cluster: only its quorums can be changed", topic.name);
+            let reason = format!("{:?} is an internal topic: only its quorums can be changed", topic.name);
             return Err(Reject::new(ErrorCode::InvalidConfig, reason));
         }
         if settings.quorum != topic.settings.quorum {
@@ -215,7 +215,7 @@ fn starting_settings(c: &CreateTopic, cluster: &ClusterRecord) -> Result<TopicSe
         None => cluster.quorum,
         Some(n) => {
             let write = u8::try_from(n).ok().filter(|n| (1..=Quorum::WRITE_MAX).contains(n)).ok_or_else(|| {
-                let reason = format!("replication factor {n}; 1 to {} work", Quorum::WRITE_MAX);
+                let reason = format!("replication factor {n}; it must be 1 to {}", Quorum::WRITE_MAX);
                 Reject::new(ErrorCode::InvalidReplicationFactor, reason)
             })?;
             Quorum { write, ack: settings::ack_for(write, cluster.quorum) }
@@ -254,7 +254,7 @@ fn check_count(count: u32) -> Result<(), Reject> {
     if (1..=PARTITIONS_PER_TOPIC_MAX).contains(&count) {
         return Ok(());
     }
-    let reason = format!("{count} partitions; 1 to {PARTITIONS_PER_TOPIC_MAX} fit");
+    let reason = format!("{count} partitions; a topic can have 1 to {PARTITIONS_PER_TOPIC_MAX}");
     Err(Reject::new(ErrorCode::InvalidPartitions, reason))
 }
 
@@ -280,7 +280,7 @@ impl Tx<'_> {
             return refuse("is longer than 249 characters");
         }
         if !name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-')) {
-            return refuse("holds something else than letters, digits, '.', '_' and '-'");
+            return refuse("contains characters other than letters, digits, '.', '_' and '-'");
         }
         match (name.starts_with("__"), internal) {
             (true, false) if is_reserved(name) => refuse("is reserved for the cluster itself"),

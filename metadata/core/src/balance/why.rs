@@ -58,7 +58,9 @@ impl Balancer {
             Note::Heavy { gateway, partition: id } => {
                 let (topic, index) = partition(*id).unwrap_or_default();
                 let gateway = name(*gateway);
-                format!("{gateway} is busier than others because of {topic}/{index}, which would take its load along")
+                format!(
+                    "{gateway} is busier than others because of {topic}/{index}, and moving it would only move the load"
+                )
             }
             Note::Rests { gateway } => {
                 format!("{} is busier than others; its partitions came a moment ago and stay for now", name(*gateway))

@@ -127,7 +127,7 @@ const CATALOGUE: &[Entry] = &[
         name: "superseded",
         severity: Page,
         title: "BUCKET CLAIMED BY A RESTORED CLUSTER",
-        harm: "this cluster writes no backups, and the restored one can delete its history",
+        harm: "this cluster writes no backups, and the restored one can delete its objects",
         next: "Stop the cluster that should not run; to keep this one, run `esker cluster reclaim-bucket`",
         begins_after: secs(0),
         ends_after: secs(0),
@@ -238,7 +238,7 @@ const CATALOGUE: &[Entry] = &[
         name: "recovery-point-late",
         severity: Warn,
         title: "Recovery point late",
-        harm: "a restore from the bucket would lose more than the configured bound",
+        harm: "a restore from the bucket would lose more than the configured limit",
         next: "Run `esker cluster recovery-point` to see what it waits for",
         // The first point after a restart is always late.
         begins_after: secs(5),

@@ -31,14 +31,14 @@ pub fn voters(voters: &Voters) -> Vec<Finding> {
     let missing: Vec<&String> = silent.iter().chain(strangers).collect();
     let left = all.saturating_sub(missing.len());
     if *all > 1 && left <= majority {
-        let what = format!("{left} of {all} voters answer, {majority} are needed");
+        let what = format!("{left} of {all} voters respond; {majority} are needed");
         found.push(Finding::new(Code::NoSpare, "metadata", what).next(format!("Start or replace {}", names(&missing))));
     }
     found
 }
 
 fn gone(kind: &str, name: &str) -> Finding {
-    Finding::new(Code::NodeGone, name, format!("{kind} {name} is silent")).next(format!("Start {name} again"))
+    Finding::new(Code::NodeGone, name, format!("{kind} {name} does not respond")).next(format!("Start {name} again"))
 }
 
 /// Bookies and gateways that are silent, and disks that are full. Whoever was stopped in order is not missed.
@@ -48,7 +48,7 @@ pub fn nodes(state: &State) -> Vec<Finding> {
         match (bookie.state, lives(state, bookie)) {
             (BookieState::Live | BookieState::ReadOnly, false) => found.push(gone("bookie", &bookie.name)),
             (BookieState::ReadOnly, true) => {
-                let what = format!("{} refuses new entries", bookie.name);
+                let what = format!("{} rejects writes", bookie.name);
                 found.push(Finding::new(Code::DiskFull, &bookie.name, what));
             }
             _ => {}
@@ -78,10 +78,10 @@ pub fn versions(state: &State) -> Option<Finding> {
     let (oldest, newest) = (*found.first()?, *found.last()?);
     let written = state.cluster()?.version;
     if oldest < newest {
-        let what = format!("some nodes know the formats of version {newest}, others only those of {oldest}");
+        let what = format!("some nodes support cluster version {newest}, others only {oldest}");
         return Some(Finding::new(Code::Versions, "cluster", what));
     }
-    let what = format!("all nodes know version {newest}, the cluster still writes {written}");
+    let what = format!("all nodes support version {newest}, but the cluster still writes {written}");
     (written < oldest).then(|| Finding::new(Code::Versions, "cluster", what).next("Run `esker cluster finalize`"))
 }
 

@@ -74,7 +74,7 @@ impl Roster {
                 (_, BookieState::Lost) => "has lost its disk",
                 (None, _) => "is down",
                 (Some(_), BookieState::Draining) => "is draining",
-                (Some(_), BookieState::ReadOnly) => "takes no new records",
+                (Some(_), BookieState::ReadOnly) => "is read-only",
                 (Some(_), BookieState::Live) => "is up",
             };
             (("Bookie", bookie.name.clone()), (word, bookie.session.map(|session| session.0)))

@@ -132,14 +132,14 @@ impl Tally {
             found.push(Finding::new(Code::LastCopy, name, what).next(next));
         }
         if self.unreachable > 0 {
-            let what = format!("no bookie that answers has {}", many(self.unreachable, "segment"));
+            let what = format!("no reachable bookie has {}", many(self.unreachable, "segment"));
             let finding = Finding::new(Code::LastCopy, "cluster", what);
             // Of a bookie that was given up nothing comes back.
             let away = self.away.iter().filter_map(|id| state.bookie(*id)).filter(|b| b.state != BookieState::Lost);
             let away: Vec<&str> = away.map(|bookie| bookie.name.as_str()).collect();
             found.push(match away.as_slice() {
                 [] => finding.next(
-                    "Bring back a disk that has them, or give them up: `esker bookie force-close TOPIC/PARTITION`",
+                    "Restore a disk that has them, or declare them lost: `esker bookie force-close TOPIC/PARTITION`",
                 ),
                 away => finding.next(format!("Start {}", names(away))),
             });

@@ -46,7 +46,7 @@ pub(super) const KEPT: [Kept; 23] = [
     kept("message.format.version", "3.0-IV1", "log.message.format.version", Text(is_version, "a version of Kafka")),
     kept("message.timestamp.before.max.ms", FOR_EVER, "log.message.timestamp.before.max.ms", ANY_AGE),
     kept("message.timestamp.difference.max.ms", FOR_EVER, "log.message.timestamp.difference.max.ms", ANY_AGE),
-    kept("min.cleanable.dirty.ratio", "0.5", "log.cleaner.min.cleanable.ratio", Text(is_ratio, "a number of 0 to 1")),
+    kept("min.cleanable.dirty.ratio", "0.5", "log.cleaner.min.cleanable.ratio", Text(is_ratio, "a number from 0 to 1")),
     kept("min.compaction.lag.ms", "0", "log.cleaner.min.compaction.lag.ms", Number(0, i64::MAX)),
     kept("preallocate", "false", "log.preallocate", Switch),
     kept("remote.log.copy.disable", "false", "remote.log.copy.disable", Text(is_false, COPIED)),

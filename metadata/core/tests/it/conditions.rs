@@ -109,7 +109,7 @@ fn the_bookie_with_the_last_copy_is_named_until_the_bucket_or_another_has_one() 
     let last = pair("only b2 has 1 segment", "Don't stop b2; start the bookies that are down");
     assert_eq!(of(&told(&w.state), Code::LastCopy), [last]);
     w.dies("b2");
-    assert_eq!(of(&told(&w.state), Code::LastCopy), [pair("no bookie that answers has 1 segment", "Start b1 and b2")]);
+    assert_eq!(of(&told(&w.state), Code::LastCopy), [pair("no reachable bookie has 1 segment", "Start b1 and b2")]);
 }
 
 #[test]

@@ -67,7 +67,7 @@ async fn of_nodes(pack: &mut Pack, admin: &Admin, status: &ClusterStatus) {
                 true => "the gateway runs an older version, which cannot query nodes: upgrade it".to_owned(),
                 false => told(error),
             }),
-            Err(_) => Err("no answer in time".to_owned()),
+            Err(_) => Err("timed out".to_owned()),
         };
         Node { role, name: name.clone(), about }
     });

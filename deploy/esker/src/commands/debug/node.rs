@@ -51,7 +51,7 @@ pub fn add(pack: &mut Pack, nodes: Vec<Node>) {
 fn described(about: &About, shares: Option<&str>) -> String {
     let mut text = format!("esker: {}\n", about.build);
     if let Some(other) = shares {
-        text += &format!("process: that of {other}, which has its events and series\n");
+        text += &format!("process: that of {other}, which has its events and metrics\n");
     }
     about.machine.iter().fold(text, |text, fact| format!("{text}{}: {}\n", fact.name, fact.value))
 }

@@ -92,7 +92,7 @@ impl Pack {
     ) -> Result<T, String> {
         match timeout_at(self.deadline(limit), asked).await {
             Ok(answer) => answer.map_err(told),
-            Err(_) => Err("no answer in time".to_owned()),
+            Err(_) => Err("timed out".to_owned()),
         }
     }
 

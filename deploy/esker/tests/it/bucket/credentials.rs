@@ -101,7 +101,7 @@ async fn roles_are_used_and_a_missing_one_is_no_missing_object() {
     let (uri, file) = ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
     let pod = [(uri, address.as_str()), (file, token.as_str())];
     says("GET", "", 404, "");
-    world.fails(&pod, &["the container's role can't be had"]).await;
+    world.fails(&pod, &["cannot obtain the container's role"]).await;
     service.heal();
     says("GET", "", 200, KEYS);
     world.works(&pod).await;
@@ -114,7 +114,7 @@ async fn roles_are_used_and_a_missing_one_is_no_missing_object() {
     world.fails(&account, &["AWS_WEB_IDENTITY_TOKEN_FILE", "/nonexistent/token"]).await;
     // Nobody listens there any more.
     drop(service);
-    world.fails(&[(ENDPOINT, &address)], &["no metadata service answers here"]).await;
+    world.fails(&[(ENDPOINT, &address)], &["the instance metadata service does not respond"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

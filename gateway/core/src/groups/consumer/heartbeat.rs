@@ -75,7 +75,7 @@ impl Consumer {
         }
         let now = self.members.get(&r.who.member).map_or(0, |member| member.bytes);
         if asked > now && self.member_bytes - now + asked > cx.config.group_bytes_max {
-            return refuse(ErrorCode::GroupFull, "the group is as large as it may get");
+            return refuse(ErrorCode::GroupFull, "the group has reached its size limit");
         }
         Ok(())
     }
@@ -118,7 +118,7 @@ impl Consumer {
             return Ok((id, false));
         }
         if self.members.len() >= cx.config.members_max || self.member_bytes >= cx.config.group_bytes_max {
-            let message = format!("the group has {} members, as many as it may", self.members.len());
+            let message = format!("the group has reached its limit of {} members", self.members.len());
             return refuse(ErrorCode::GroupFull, message);
         }
         if let Some(instance) = &r.who.instance {
@@ -215,13 +215,13 @@ fn check(r: &ConsumerHeartbeat) -> Result<(), Refused> {
         return invalid("the member epoch is below -2");
     }
     if r.who.member.is_empty() && r.epoch != JOIN_EPOCH {
-        return invalid("only a member that joins may have no id");
+        return invalid("the member id is required, except when joining");
     }
     if r.who.instance.as_ref().is_some_and(String::is_empty) {
         return invalid("the instance id is empty");
     }
     if r.epoch == LEAVE_STATIC_EPOCH && r.who.instance.is_none() {
-        return invalid("only a member with an instance id can leave for a while");
+        return invalid("only a member with an instance id can leave temporarily");
     }
     if r.epoch == LEAVE_EPOCH || r.epoch == LEAVE_STATIC_EPOCH {
         return Ok(());

@@ -131,7 +131,7 @@ impl Consumer {
         }
         self.forget_patterns();
         if self.patterns.len() >= PATTERNS_MAX {
-            return Err(format!("the members of a group may use {PATTERNS_MAX} patterns, not more"));
+            return Err(format!("a group is limited to {PATTERNS_MAX} subscription patterns"));
         }
         self.patterns.insert(pattern.to_owned(), whole_name(pattern)?);
         Ok(())

@@ -25,7 +25,7 @@ impl Deletes {
     /// Whether they worked is for the next owner to know.
     pub fn fail(&mut self, common: &mut Common) {
         for Deleting { ticket, .. } in std::mem::take(&mut self.under_way) {
-            let reason = format!("partition {} changed its owner while records were being deleted", common.id);
+            let reason = format!("partition {} changed its leader while records were being deleted", common.id);
             common.refuse(ticket, ErrorCode::TimedOutUnknown, reason);
         }
     }
@@ -60,10 +60,18 @@ impl<R: Rules> Active<R> {
             }
             ProposeOutcome::Rejected { code, reason } => common.refuse(ticket, *code, reason.clone()),
             ProposeOutcome::NotApplied => {
-                common.refuse(ticket, ErrorCode::MetadataUnavailable, "no metadata leader answers".to_owned());
+                common.refuse(
+                    ticket,
+                    ErrorCode::MetadataUnavailable,
+                    "no leader of the metadata quorum responds".to_owned(),
+                );
             }
             ProposeOutcome::Unknown => {
-                common.refuse(ticket, ErrorCode::TimedOutUnknown, "metadata did not answer in time".to_owned());
+                common.refuse(
+                    ticket,
+                    ErrorCode::TimedOutUnknown,
+                    "the metadata quorum did not respond in time".to_owned(),
+                );
             }
         }
     }

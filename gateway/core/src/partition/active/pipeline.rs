@@ -277,7 +277,7 @@ impl<R: Rules> Pipeline<R> {
         }
         let waiting = std::mem::take(&mut self.waiting).into_iter().map(|waiting| waiting.ticket);
         for ticket in waiting.chain(std::mem::take(&mut self.repeated).into_values().flatten()) {
-            common.refuse(ticket, ErrorCode::NotOwner, format!("partition {id} is not owned here any more"));
+            common.refuse(ticket, ErrorCode::NotOwner, format!("partition {id} is no longer led by this gateway"));
         }
         self.waiting_bytes = 0;
     }

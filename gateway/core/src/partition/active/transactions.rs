@@ -54,7 +54,7 @@ impl Enrolments {
     /// The reign ends: nothing of what waits was done.
     pub fn fail(&mut self, common: &mut Common) {
         for incoming in std::mem::take(&mut self.open).into_values().flat_map(|enrolment| enrolment.waiting) {
-            let reason = format!("partition {} is not owned here any more", common.id);
+            let reason = format!("partition {} is no longer led by this gateway", common.id);
             common.refuse(incoming.ticket, ErrorCode::NotOwner, reason);
         }
     }

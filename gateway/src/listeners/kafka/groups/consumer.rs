@@ -69,7 +69,7 @@ pub async fn heartbeat(session: &Session, call: &Call, request: api::Request) ->
             ..Default::default()
         },
         core::Response::ConsumerHeartbeat(Err(refusal)) => refused(refusal.code.kafka(), &refusal.message),
-        _ => refused(code::UNKNOWN_SERVER_ERROR, "the coordinator answered with something else"),
+        _ => refused(code::UNKNOWN_SERVER_ERROR, "unexpected response from the coordinator"),
     }
 }
 

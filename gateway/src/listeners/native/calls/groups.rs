@@ -166,8 +166,8 @@ pub(super) fn failed_existing(caller: Caller<'_>, group: &str, refusal: Refusal)
 
 fn refused(code: ErrorCode, subject: &str) -> ErrorInfo {
     let why = match code {
-        ErrorCode::CoordinatorLoading => "its coordinator is reading its state: try again",
-        ErrorCode::CoordinatorUnavailable => "its coordinator can't serve it now: try again",
+        ErrorCode::CoordinatorLoading => "its coordinator is loading: try again",
+        ErrorCode::CoordinatorUnavailable => "its coordinator is not available: try again",
         ErrorCode::UnknownPartition => "the partition does not exist",
         ErrorCode::InvalidGroupId => "a group's name can't be empty",
         ErrorCode::OffsetMetadataTooLarge => "the metadata of an offset is too large",
@@ -178,10 +178,10 @@ fn refused(code: ErrorCode, subject: &str) -> ErrorInfo {
 }
 
 fn unknown(group: &str) -> ErrorInfo {
-    let message = format!("there is no group {group:?}; `esker group list` shows those that there are");
+    let message = format!("there is no group {group:?}; `esker group list` lists the groups");
     ErrorInfo::new(ErrorCode::UnknownGroup, message)
 }
 
 pub(super) fn unexpected() -> ErrorInfo {
-    ErrorInfo::new(ErrorCode::Internal, "the coordinator answered with something else")
+    ErrorInfo::new(ErrorCode::Internal, "unexpected response from the coordinator")
 }

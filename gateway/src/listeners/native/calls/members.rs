@@ -36,7 +36,7 @@ pub async fn beat(caller: Caller<'_>, request: GroupBeat) -> Result<GroupBeaten,
     let beat = core::Request::ConsumerHeartbeat(beat);
     if has_no_id {
         groups::authorize(caller, &beat)?;
-        return Err(ErrorInfo::new(ErrorCode::InvalidRequest, "a member chooses its id, and it may not be empty"));
+        return Err(ErrorInfo::new(ErrorCode::InvalidRequest, "the member id must not be empty"));
     }
     let response = groups::call_or_create(caller, beat).await;
     match response.map_err(|refusal| failed(caller, &request.group, refusal))? {

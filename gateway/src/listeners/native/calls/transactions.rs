@@ -90,8 +90,8 @@ fn told(id: &str, code: ErrorCode) -> ErrorInfo {
             "another producer has taken it over, or the transaction was open for longer than its time-out"
         }
         ErrorCode::ConcurrentTransactions => "its last transaction is being ended: try again",
-        ErrorCode::CoordinatorLoading => "its coordinator is reading its state: try again",
-        ErrorCode::CoordinatorUnavailable => "its coordinator can't serve it now: try again",
+        ErrorCode::CoordinatorLoading => "its coordinator is loading: try again",
+        ErrorCode::CoordinatorUnavailable => "its coordinator is not available: try again",
         ErrorCode::InvalidTransactionTimeout => {
             "the timeout must be between 1 ms and the gateway's transactions.timeout-max"
         }
