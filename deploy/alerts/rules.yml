@@ -18,6 +18,7 @@ groups:
             {{- else if eq $labels.code "superseded" }}Stop the cluster that should not run; to keep this one, run `esker cluster reclaim-bucket`
             {{- else if eq $labels.code "disk-full" }}Add a bookie, or shorten retention.ms of large topics
             {{- else if eq $labels.code "throttling" }}Run `esker bucket check` with the bucket's URL
+            {{- else if eq $labels.code "promotion-stuck" }}Run `esker mirror promote` again, or with --cancel
             {{- else if eq $labels.code "certificate" }}Replace the certificate or CA file that expires
             {{- else if eq $labels.code "no-spare" }}Start or replace the metadata node that is down
             {{- else if eq $labels.code "node-gone" }}Start it again
@@ -30,6 +31,8 @@ groups:
             {{- else if eq $labels.code "damage" }}Check the disk for errors, and replace it if there are any
             {{- else if eq $labels.code "disk-slow" }}Check the limits and the health of the bookie's volume
             {{- else if eq $labels.code "appends-slow" }}Check for slow disks, and check the CPU load of gateways and bookies
+            {{- else if eq $labels.code "mirror-stopped" }}Run `esker mirror status` to see the reason for each partition
+            {{- else if eq $labels.code "mirror-silent" }}Start `esker mirror run`, or check its log
             {{- else if eq $labels.code "group-late" }}Run `esker group describe` to see its members and its stalled partitions
             {{- else if eq $labels.code "versions" }}Upgrade the nodes that are behind, then run `esker cluster finalize`
             {{- else }}This condition is newer than these alert rules

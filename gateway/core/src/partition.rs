@@ -17,6 +17,7 @@ mod config;
 mod decision;
 mod event;
 mod loss;
+mod mirrored;
 mod read;
 mod recovering;
 mod snapshot;
@@ -33,6 +34,7 @@ pub use self::event::{
     Tag, Ticket, Transfer,
 };
 pub use self::loss::{LossReplay, segment_before_loss};
+pub use self::mirrored::{MIRRORED_BYTES_MAX, Mirrored};
 pub use self::read::{Bounds, Location, SegmentPlace, locate_closed};
 pub use self::snapshot::{FinalSnapshot, SnapshotPayload, transactions_before};
 pub use crate::producers::KnownProducer;

@@ -21,6 +21,8 @@
 //! # }
 //! ```
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use esker_cache::pools::PoolMetrics;
 use esker_cache::store::StoreMetrics;
@@ -29,7 +31,8 @@ use esker_client::{Aborted, Batches, History, Offset, Scan};
 use esker_metadata_core::ObjectPlace;
 use esker_types::entry::ENTRY_HEADER_LEN;
 use esker_types::units::ByteCount;
-use esker_types::{ClusterId, EntryKind, PartitionId, SegmentId};
+use esker_types::{ClusterId, Entry, EntryKind, PartitionId, ProducerId, SegmentId};
+use esker_wire::batch::split;
 use esker_wire::native::{Located, StoredSegment};
 
 /// A cluster's bucket. Readers that share it also share its rate limit.
@@ -81,7 +84,12 @@ impl History for Bucket {
             return Err(format!("the bucket belongs to another cluster, {}", self.cluster));
         }
         let scan = self.reader.scan(Start::Offset(offset), For::Scan);
-        Ok(Box::new(Segments { partition: PartitionId(located.partition_id), scan }))
+        Ok(Box::new(Segments {
+            partition: PartitionId(located.partition_id),
+            scan,
+            has_mirrored: false,
+            mirrored_aborts: Vec::new(),
+        }))
     }
 }
 
@@ -89,6 +97,10 @@ impl History for Bucket {
 struct Segments {
     partition: PartitionId,
     scan: esker_cache::Scan,
+    /// Whether the last block has mirrored entries, in which offsets may be missing.
+    has_mirrored: bool,
+    /// The aborted batches of those entries, by producer and entry.
+    mirrored_aborts: Vec<Aborted>,
 }
 
 impl Scan for Segments {
@@ -111,19 +123,25 @@ impl Scan for Segments {
     }
 
     fn aborted(&self) -> Vec<Aborted> {
-        self.scan.footer().map_or_else(Vec::new, |footer| footer.aborted.clone())
+        let local = self.scan.footer().map_or(&[][..], |footer| &footer.aborted[..]);
+        [local, &self.mirrored_aborts].concat()
     }
 
     fn compacted(&self) -> bool {
-        self.scan.footer().is_some_and(|footer| footer.is_compacted())
+        self.has_mirrored || self.scan.footer().is_some_and(|footer| footer.is_compacted())
     }
 
     fn next(&mut self) -> Batches<'_> {
         Box::pin(async {
             let Some(block) = self.scan.next().await.map_err(|e| e.to_string())? else { return Ok(None) };
             let mut batches: Vec<Bytes> = Vec::new();
+            (self.has_mirrored, self.mirrored_aborts) = (false, Vec::new());
             for entry in block.entries() {
                 let entry = entry.map_err(|e| e.to_string())?;
+                self.has_mirrored |= entry.header.origin.is_foreign();
+                if entry.header.origin.is_aborted() {
+                    self.mirrored_aborts.extend(aborts_of(&entry));
+                }
                 if entry.header.kind == EntryKind::Data && entry.header.count > 0 {
                     batches.push(entry.bytes.slice(ENTRY_HEADER_LEN..));
                 }
@@ -131,4 +149,12 @@ impl Scan for Segments {
             Ok(Some(batches))
         })
     }
+}
+
+/// Describes an entry whose batches are all aborted as one aborted transaction for each of its producers.
+fn aborts_of(entry: &Entry) -> impl Iterator<Item = Aborted> + use<> {
+    let batches = split(entry.payload(), false).map_while(Result::ok);
+    let producers: BTreeSet<u64> = batches.map(|batch| batch.header().producer_id.cast_unsigned()).collect();
+    let (first, marker) = (entry.header.base_offset, entry.header.end_offset());
+    producers.into_iter().map(move |id| Aborted { producer: ProducerId(id), first, marker })
 }

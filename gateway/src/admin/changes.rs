@@ -1,5 +1,6 @@
 //! Metadata commands as text for the audit log. The text never contains any part of a credential.
 
+use esker_metadata_core::mirror::MirrorState;
 use esker_metadata_core::rights::{Acl, AclFilter, Pattern, Permission};
 use esker_metadata_core::trash::{PROTECTION, UNDELETE_MS};
 use esker_metadata_core::{AlterQuota, AlterUser, CLUSTER_WIDE, Command, NodeRef, QuotaFor, Setting, State};
@@ -31,6 +32,19 @@ pub fn describe(state: &State, command: &Command) -> Option<Change> {
         Command::TrashTopic(c) => format!("delete topic {}", topic(state, c.topic)),
         Command::UndeleteTopic(c) => format!("undelete topic {} ({}) as {}", topic(state, c.topic), c.topic, c.name),
         Command::PurgeTopic(c) => format!("purge topic {} ({})", topic(state, c.topic), c.topic),
+        Command::CreateMirror(c) => {
+            format!(
+                "create topic {} as a mirror of cluster {:?}{}",
+                c.topic.name,
+                c.source.cluster,
+                configs(&c.topic.settings)
+            )
+        }
+        Command::SetMirror(c) if c.validate_only => return None,
+        Command::SetMirror(c) => {
+            let each = c.changes.iter().map(|c| format!("{} to {}", topic(state, c.topic), MirrorState::name(c.to)));
+            format!("set the mirror state of {}", each.collect::<Vec<_>>().join(", "))
+        }
         Command::AlterGroup(c) => format!("alter group {}{}", c.name, configs(&c.settings)),
         Command::AlterBroker(c) if c.gateway == CLUSTER_WIDE => format!("alter all gateways{}", configs(&c.settings)),
         Command::AlterBroker(c) => {

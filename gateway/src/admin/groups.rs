@@ -83,6 +83,7 @@ pub(super) fn authorize_group(caller: Caller<'_>, request: &Request) -> Result<(
         | Request::Heartbeat(_)
         | Request::Leave(_)
         | Request::ConsumerHeartbeat(_)
+        | Request::MirrorOffsets(_)
         | Request::Commit(_) => Operation::Read,
         Request::Pend(pend) => producers::authorize_transactional(caller, &pend.enrol.id).map(|()| Operation::Read)?,
         Request::Fetch(_) | Request::Describe { .. } | Request::ConsumerDescribe { .. } => Operation::Describe,
@@ -96,7 +97,9 @@ pub(super) fn authorize_group(caller: Caller<'_>, request: &Request) -> Result<(
 fn authorize_topics(caller: Caller<'_>, request: &Request) -> Result<(), Denied> {
     let (operation, topics): (_, BTreeSet<&String>) = match request {
         Request::ConsumerHeartbeat(beat) => (Operation::Describe, beat.topics.iter().flatten().collect()),
-        Request::Commit(commit) => (Operation::Read, commit.offsets.iter().map(|at| &at.topic).collect()),
+        Request::Commit(commit) | Request::MirrorOffsets(commit) => {
+            (Operation::Read, commit.offsets.iter().map(|at| &at.topic).collect())
+        }
         Request::Pend(pend) => (Operation::Read, pend.commit.offsets.iter().map(|at| &at.topic).collect()),
         Request::Fetch(fetch) => {
             (Operation::Describe, fetch.partitions.iter().flatten().map(|(topic, _)| topic).collect())

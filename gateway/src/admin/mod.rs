@@ -17,6 +17,7 @@ pub mod force_close;
 pub mod groups;
 pub mod locate;
 pub mod metadata;
+pub mod mirrors;
 pub mod moves;
 mod mutations;
 pub mod nodes;

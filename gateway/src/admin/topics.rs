@@ -57,14 +57,14 @@ pub struct Deleted {
 }
 
 impl Options<'_> {
-    async fn charge(&mut self, caller: Caller<'_>, partitions: usize) -> Result<(), ErrorInfo> {
+    pub(super) async fn charge(&mut self, caller: Caller<'_>, partitions: usize) -> Result<(), ErrorInfo> {
         match self.validate_only {
             true => Ok(()),
             false => self.mutations.charge(caller, partitions).await,
         }
     }
 
-    async fn await_leaders(&self, caller: Caller<'_>, topics: &[TopicId]) {
+    pub(super) async fn await_leaders(&self, caller: Caller<'_>, topics: &[TopicId]) {
         if !self.validate_only && !self.leader_wait.is_zero() {
             placed(&caller.gateway.cluster.view, topics, Instant::now() + self.leader_wait).await;
         }
@@ -98,7 +98,7 @@ pub async fn create(
     created
 }
 
-fn creation(caller: Caller<'_>, topic: NewTopic, validate_only: bool) -> Result<CreateTopic, ErrorInfo> {
+pub(super) fn creation(caller: Caller<'_>, topic: NewTopic, validate_only: bool) -> Result<CreateTopic, ErrorInfo> {
     if !caller.may(Operation::Create, Resource::Cluster) {
         caller.demand(Operation::Create, Resource::Topic(&topic.name))?;
     }

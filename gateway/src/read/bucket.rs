@@ -104,9 +104,9 @@ impl BucketCursor {
             if let Some(footer) = self.scan.footer() {
                 let (aborted, compacted): (Arc<[Aborted]>, _) =
                     (footer.aborted.as_slice().into(), footer.is_compacted());
-                found
-                    .iter_mut()
-                    .for_each(|entry| (entry.aborted, entry.compacted) = (Some(aborted.clone()), compacted));
+                for entry in &mut found {
+                    (entry.aborted, entry.compacted) = (Some(aborted.clone()), compacted || entry.compacted);
+                }
             }
             if let Some(last) = found.last() {
                 (self.offset, self.begun) = (last.end_offset, true);

@@ -293,17 +293,11 @@ pub(super) fn readable(
     for bytes in entries {
         let header = EntryHeader::decode(bytes)
             .map_err(|e| ErrorInfo::new(ErrorCode::Internal, format!("an entry does not parse: {e}")))?;
-        let (base_offset, end_offset) = (header.base_offset, header.end_offset());
+        let end_offset = header.end_offset();
         let has_records = header.kind == EntryKind::Data && header.count > 0;
         if has_records && end_offset > offset && end_offset <= end {
-            found.push(CachedEntry {
-                base_offset,
-                end_offset,
-                max_ts: header.max_ts,
-                batches: bytes.slice(ENTRY_HEADER_LEN..),
-                aborted: None,
-                compacted,
-            });
+            let entry = CachedEntry::new(&header, bytes.slice(ENTRY_HEADER_LEN..));
+            found.push(CachedEntry { compacted: compacted || entry.compacted, ..entry });
         }
     }
     Ok(found)

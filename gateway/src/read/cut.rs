@@ -65,7 +65,15 @@ pub fn cut(
 /// wherever it begins, so one offset is enough for a gap of any width.
 pub fn gap_before(end: Offset) -> CachedEntry {
     let batches = Batch::hole(end - 1, end).into_bytes();
-    CachedEntry { base_offset: end - 1, end_offset: end, max_ts: -1, batches, aborted: None, compacted: true }
+    CachedEntry {
+        base_offset: end - 1,
+        end_offset: end,
+        max_ts: -1,
+        batches,
+        aborted: None,
+        compacted: true,
+        is_aborted: false,
+    }
 }
 
 /// Records of entries that are sent whole, from `offset` on. Offsets tell it, but where compaction has been.
@@ -97,7 +105,15 @@ mod tests {
                 bytes.extend_from_slice(batch.bytes());
             }
             let (base_offset, end_offset) = (number * 4, number * 4 + 4);
-            CachedEntry { base_offset, end_offset, max_ts: 2, batches: bytes.into(), aborted: None, compacted: false }
+            CachedEntry {
+                base_offset,
+                end_offset,
+                max_ts: 2,
+                batches: bytes.into(),
+                aborted: None,
+                compacted: false,
+                is_aborted: false,
+            }
         };
         (0..count).map(entry).collect()
     }
@@ -140,7 +156,15 @@ mod tests {
     #[test]
     fn broken_bytes_are_an_error() {
         let batches = Bytes::from_static(b"not a batch");
-        let broken = CachedEntry { base_offset: 0, end_offset: 1, max_ts: 0, batches, aborted: None, compacted: false };
+        let broken = CachedEntry {
+            base_offset: 0,
+            end_offset: 1,
+            max_ts: 0,
+            batches,
+            aborted: None,
+            compacted: false,
+            is_aborted: false,
+        };
         assert!(cut(&[broken], 0..1, 100, true).is_err());
     }
 }

@@ -24,6 +24,7 @@ pub async fn next_record(
     from: Offset,
 ) -> Result<NextRecord, ReadError> {
     let (mut reader, mut at, end) = (PartitionReader::default(), from.max(news.log_start), news.last_stable);
+    reader.set_committed(true);
     for _ in 0..READS_MAX {
         let Some(entries) = reader.next(path, handle, at..end, READ_BYTES).await? else {
             return Ok(NextRecord { offset: at.max(end), found: false });

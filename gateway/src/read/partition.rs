@@ -19,9 +19,15 @@ pub struct PartitionReader {
     source: Source,
     /// None: `read.ahead-bytes`.
     bookie_bytes_max: Option<usize>,
+    committed: bool,
 }
 
 impl PartitionReader {
+    /// With `read_committed`, aborted batches of a mirror read as gaps. For local transactions see [`super::aborted_in`].
+    pub fn set_committed(&mut self, committed: bool) {
+        self.committed = committed;
+    }
+
     /// Where the last read looked.
     pub fn source(&self) -> Source {
         self.source
@@ -51,7 +57,7 @@ impl PartitionReader {
             && let Some(entries) = path.storage.tail.read(handle.id, span.start, span.end, bytes_max)
         {
             self.source = Source::Tail;
-            return Ok(Chunk::Entries(entries));
+            return Ok(self.visible(entries));
         }
         let cold = self.cold.get_or_insert_with(|| Box::new(ColdReader::new(path.clone(), handle.clone())));
         cold.bookie_bytes_max = self.bookie_bytes_max.unwrap_or(usize::MAX);
@@ -60,8 +66,16 @@ impl PartitionReader {
         match chunk {
             // Boxed, so that the futures of ordinary reads stay small.
             Err(error) => Err(Box::pin(explain(path, handle, span.start, error)).await),
+            Ok(Chunk::Entries(entries)) => Ok(self.visible(entries)),
             chunk => chunk,
         }
+    }
+
+    fn visible(&self, mut entries: Vec<CachedEntry>) -> Chunk {
+        if self.committed {
+            CachedEntry::hide_aborted(&mut entries);
+        }
+        Chunk::Entries(entries)
     }
 
     /// The next entries in `span`. What is lost for good is passed over, as consumers pass over the gaps of compaction. None:

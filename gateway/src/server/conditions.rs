@@ -23,6 +23,7 @@ pub async fn watch(gateway: Arc<Gateway>, cancel: CancellationToken) {
     loop {
         let mut found = look(&gateway, &mut late);
         found.extend(offline(&gateway, &mut stalls));
+        found.extend(super::mirrors::findings(&gateway));
         gateway.telemetry.board.look("gateway", found);
         if cancel.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_none() {
             return;

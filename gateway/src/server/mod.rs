@@ -2,6 +2,7 @@
 
 mod conditions;
 mod memory;
+mod mirrors;
 mod parts;
 mod restored;
 mod stop;

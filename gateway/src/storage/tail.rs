@@ -12,7 +12,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use esker_types::transactions::Aborted;
-use esker_types::{Offset, PartitionId};
+use esker_types::{EntryHeader, Offset, PartitionId};
+use esker_wire::batch::Batch;
 
 /// Batches of one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,8 +28,25 @@ pub struct CachedEntry {
     /// All transactions that were taken back there, if that is known: what is read from an object goes with that object's own list,
     /// for compaction may have put another in its place since.
     pub aborted: Option<Arc<[Aborted]>>,
-    /// Compaction has been there: offsets may be missing.
+    /// Offsets may be missing, because it was compacted or mirrored. No list of aborted transactions applies to it.
     pub compacted: bool,
+    /// It was mirrored, and all its batches belong to aborted transactions.
+    pub is_aborted: bool,
+}
+
+impl CachedEntry {
+    pub fn new(header: &EntryHeader, batches: Bytes) -> Self {
+        let (base_offset, end_offset, max_ts) = (header.base_offset, header.end_offset(), header.max_ts);
+        let (compacted, is_aborted) = (header.origin.is_foreign(), header.origin.is_aborted());
+        Self { base_offset, end_offset, max_ts, batches, aborted: None, compacted, is_aborted }
+    }
+
+    /// For `read_committed`: turns the entries of aborted mirrored batches into gaps.
+    pub fn hide_aborted(entries: &mut [Self]) {
+        for entry in entries.iter_mut().filter(|entry| entry.is_aborted) {
+            (entry.batches, entry.max_ts) = (Batch::hole(entry.end_offset - 1, entry.end_offset).into_bytes(), -1);
+        }
+    }
 }
 
 /// See the module. One lock per shard, held for a few map operations and never across an await.
@@ -182,7 +200,15 @@ mod tests {
 
     fn entry(base: Offset, end: Offset, len: usize) -> CachedEntry {
         let batches = Bytes::from(vec![base as u8; len]);
-        CachedEntry { base_offset: base, end_offset: end, max_ts: 0, batches, aborted: None, compacted: false }
+        CachedEntry {
+            base_offset: base,
+            end_offset: end,
+            max_ts: 0,
+            batches,
+            aborted: None,
+            compacted: false,
+            is_aborted: false,
+        }
     }
 
     fn bases(found: Option<Vec<CachedEntry>>) -> Vec<Offset> {

@@ -78,21 +78,27 @@ pub async fn submit(path: &WritePath, handle: &Arc<Handle>, batch: Bytes, terms:
         }
         false => -1,
     };
-    path.admission.rate.pass(batch.bytes().len(), handle).await;
-    let (waited, admitted) = path.admission.throttle.admit(batch.bytes().len()).await;
-    if !waited.is_zero() {
-        path.metrics.throttled_ms.inc_by(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
-    }
-    if !admitted {
-        let reason = "the bookies' disks fill up because the bucket does not take what it should: send it again later";
-        return Err(ErrorInfo::new(ErrorCode::TimedOutBefore, reason).into());
-    }
+    admit(path, handle, batch.bytes().len()).await?;
     let amount = Amount::new(batch.bytes().len(), u64::from(batch.count()));
     let outcome = hand_on(path, handle, batch, terms).await;
     let outcome = outcome.ok_or_else(|| ErrorInfo::new(ErrorCode::ShuttingDown, "the gateway is stopping"))?;
     path.metrics.appends.inc();
     path.metrics.stages.admitted(path.clock.now().since(arrived));
     Ok(Submitted { outcome, append_time_ms, amount })
+}
+
+/// Waits for the gateway's rate limit and for the disk throttle.
+pub(super) async fn admit(path: &WritePath, handle: &Arc<Handle>, bytes: usize) -> Result<(), ErrorInfo> {
+    path.admission.rate.pass(bytes, handle).await;
+    let (waited, admitted) = path.admission.throttle.admit(bytes).await;
+    if !waited.is_zero() {
+        path.metrics.throttled_ms.inc_by(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
+    }
+    if !admitted {
+        let reason = "the bookies' disks fill up because the bucket does not take what it should: send it again later";
+        return Err(ErrorInfo::new(ErrorCode::TimedOutBefore, reason));
+    }
+    Ok(())
 }
 
 /// The end of the way, for batches that are as they should be: waits for room and hands one to its shard. None: the gateway is
@@ -146,7 +152,7 @@ async fn look_inside<T: Send + 'static>(
 
 /// Waits for room on the way of a batch. One that is larger than all the room there is takes all of it, and goes alone. None: the
 /// gateway is stopping.
-async fn room(path: &WritePath, handle: &Handle, bytes: usize) -> Option<Room> {
+pub(super) async fn room(path: &WritePath, handle: &Handle, bytes: usize) -> Option<Room> {
     let config = &path.config.append;
     let share = |most: ByteCount| u32::try_from(bytes.min(most.as_usize())).unwrap_or(u32::MAX);
     let partition = handle.room.clone().acquire_many_owned(share(config.partition_inflight)).await.ok()?;

@@ -2,6 +2,7 @@
 
 pub mod append;
 pub mod asks;
+pub mod mirror;
 pub mod producer_ids;
 pub mod shard;
 

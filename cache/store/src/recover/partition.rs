@@ -393,7 +393,10 @@ impl Bucket<'_> {
 
 fn is_transactional(entry: &Entry) -> bool {
     let mut batches = split(entry.payload(), false).map_while(Result::ok);
-    entry.header.kind == EntryKind::Data && batches.any(|batch| batch.header().is_transactional())
+    // A mirrored entry carries the outcome of its batches.
+    entry.header.kind == EntryKind::Data
+        && !entry.header.origin.is_foreign()
+        && batches.any(|batch| batch.header().is_transactional())
 }
 
 fn place_of(of: &PageRef, root: &RootPage) -> RootPlace {

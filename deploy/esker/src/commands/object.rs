@@ -82,7 +82,7 @@ fn check(
     for batch in split(entry.payload(), true) {
         let batch = batch.map_err(|e| bad(e.to_string()))?;
         let (base, end) = (batch.header().base_offset, batch.header().end_offset());
-        if base < next || (base > next && !compacted) || end > header.end_offset() {
+        if base < next || (base > next && !compacted && !header.origin.is_foreign()) || end > header.end_offset() {
             return Err(bad(format!("a batch stands at offset {base}, not {next}")));
         }
         next = batch.header().end_offset();

@@ -17,6 +17,8 @@ pub enum Request {
     Heartbeat(Heartbeat),
     Leave(Leave),
     Commit(Commit),
+    /// Offsets that were committed in another cluster. The response is `Commit`.
+    MirrorOffsets(Commit),
     /// Offsets that count when a transaction does.
     Pend(Pend),
     /// A transaction is decided: of all groups here.
@@ -328,7 +330,7 @@ impl Request {
             Request::Sync(r) => &r.group,
             Request::Heartbeat(r) => &r.group,
             Request::Leave(r) => &r.group,
-            Request::Commit(r) => &r.group,
+            Request::Commit(r) | Request::MirrorOffsets(r) => &r.group,
             Request::Pend(r) => &r.commit.group,
             Request::Fetch(r) => &r.group,
             Request::ConsumerHeartbeat(r) => &r.group,
@@ -349,6 +351,7 @@ impl Request {
             | Request::Leave(_)
             | Request::ConsumerHeartbeat(_) => true,
             Request::Commit(_)
+            | Request::MirrorOffsets(_)
             | Request::Pend(_)
             | Request::End(_)
             | Request::Fetch(_)
@@ -367,7 +370,7 @@ impl Request {
             Request::Sync(_) => Response::Sync(Err(code)),
             Request::Heartbeat(_) => Response::Heartbeat(Err(code)),
             Request::Leave(_) => Response::Leave(Err(code)),
-            Request::Commit(r) => Response::Commit(vec![Err(code); r.offsets.len()]),
+            Request::Commit(r) | Request::MirrorOffsets(r) => Response::Commit(vec![Err(code); r.offsets.len()]),
             Request::Pend(r) => Response::Commit(vec![Err(code); r.commit.offsets.len()]),
             // Whoever asks goes on asking.
             Request::End(_) => Response::Commit(vec![Err(code)]),
@@ -394,7 +397,7 @@ impl Request {
                 Request::Join(r) => pairs(&r.protocols),
                 Request::Sync(r) => pairs(&r.assignments),
                 Request::Leave(r) => r.members.iter().map(|m| m.member.len() + 64).sum(),
-                Request::Commit(r) | Request::Pend(Pend { commit: r, .. }) => {
+                Request::Commit(r) | Request::MirrorOffsets(r) | Request::Pend(Pend { commit: r, .. }) => {
                     r.offsets.iter().map(|o| o.topic.len() + o.metadata.len() + 64).sum()
                 }
                 Request::Fetch(r) => r.partitions.as_deref().map_or(0, names),

@@ -184,7 +184,7 @@ impl Coordinator {
     ) {
         let creates = match &request {
             Request::Join(r) => r.who.member.is_empty(),
-            Request::Commit(r) => r.generation < 0,
+            Request::Commit(r) | Request::MirrorOffsets(r) => r.generation < 0,
             Request::ConsumerHeartbeat(r) => r.epoch == super::JOIN_EPOCH,
             _ => false,
         };
@@ -197,7 +197,10 @@ impl Coordinator {
             return self.out.answer(ticket, request.refuse(code));
         }
         let grows = matches!(request, Request::Join(_) | Request::Commit(_) | Request::ConsumerHeartbeat(_));
-        if grows && self.bytes >= self.config.state_bytes_max && creates {
+        if (grows || matches!(request, Request::MirrorOffsets(_)))
+            && self.bytes >= self.config.state_bytes_max
+            && creates
+        {
             return self.out.answer(ticket, request.refuse(ErrorCode::CoordinatorUnavailable));
         }
         if !self.groups.contains_key(name) {

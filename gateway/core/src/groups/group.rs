@@ -172,6 +172,7 @@ impl Group {
                 Ok(()) => self.offsets.commit(cx, &self.name, &r),
                 Err(code) => vec![Err(code); r.offsets.len()],
             }),
+            Request::MirrorOffsets(r) => Response::Commit(self.mirror_offsets(cx, &r)),
             Request::Fetch(r) => {
                 let allowed = match (&self.kind, &r.member) {
                     (Kind::Consumer(consumer), Some((member, epoch))) => consumer.check_fetch(member, *epoch),

@@ -61,6 +61,7 @@ impl Offsets {
                 committed_ms: wall,
                 expires_ms: None,
                 partition_id: at.id.0,
+                mirrored: false,
             };
             self.store(out, group, &at.topic, at.partition, value);
             out.split(PIECE);
@@ -136,8 +137,12 @@ impl Offsets {
         }
     }
 
+    pub fn get(&self, topic: &str, partition: i32) -> Option<&OffsetValue> {
+        self.topics.get(topic)?.get(&partition)
+    }
+
     pub fn committed_ms(&self, topic: &str, partition: i32) -> Option<i64> {
-        self.topics.get(topic)?.get(&partition).map(|value| value.committed_ms)
+        self.get(topic, partition).map(|value| value.committed_ms)
     }
 
     pub fn each(&self) -> impl Iterator<Item = (&str, i32, &OffsetValue)> {
@@ -179,6 +184,7 @@ impl OffsetValue {
             committed_ms: cx.wall,
             expires_ms,
             partition_id: id.0,
+            mirrored: false,
         })
     }
 

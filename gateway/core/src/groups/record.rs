@@ -293,6 +293,9 @@ pub struct OffsetValue {
     /// alone.
     #[prost(uint64, tag = "7")]
     pub partition_id: u64,
+    /// It was copied from another cluster, so a later copy may replace it. Written from `cluster.version` 10 on.
+    #[prost(bool, tag = "80")]
+    pub mirrored: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -346,6 +349,7 @@ mod tests {
             committed_ms: 9,
             expires_ms: None,
             partition_id: 0,
+            mirrored: false,
         };
         let named = b"\x08\x01\x10\x05\x18\x02\x22\x01x\x28\x09";
         assert_eq!(decode(named), Ok(value.clone()), "as they were when topics were known by name alone");

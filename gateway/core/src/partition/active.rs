@@ -5,10 +5,12 @@
 //! - [`roll_policy`] says when it is closed and why, [`roll`] does it;
 //! - [`leaving`]: the partition moves to another gateway, or the process ends;
 //! - [`transactions`]: who may write in one, and how they end;
+//! - [`mirror`]: batches of another cluster, and the promotion that ends them;
 //! - [`delete_records`], [`retention`], [`passed`]: what becomes of old records.
 
 mod delete_records;
 mod leaving;
+mod mirror;
 mod opening;
 mod passed;
 mod pipeline;
@@ -24,6 +26,7 @@ use esker_types::{EntryKind, Epoch, ErrorCode, Offset, Rules, Time};
 
 use self::delete_records::Deletes;
 use self::leaving::Leaving;
+use self::mirror::Mirroring;
 use self::opening::Opening;
 use self::passed::Passed;
 use self::pipeline::{Incoming, Pipeline};
@@ -35,7 +38,7 @@ use self::writing::Writing;
 use super::Fall;
 use super::close::{CloseOutcome, is_open};
 use super::common::Common;
-use super::event::{Alarm, Effect, Event, Tag};
+use super::event::{Alarm, Effect, Event, Tag, Ticket};
 use super::read::{Bounds, SegmentPlace};
 use crate::producers::{ABORTED_MAX, KnownProducer, ProducerTable, Transactions};
 
@@ -49,6 +52,7 @@ pub(super) struct Active<R: Rules> {
     leaving: Leaving,
     deletes: Deletes,
     passed: Passed,
+    mirroring: Mirroring,
     /// Found while an event was handled; the partition acts on it right after.
     fall: Option<Fall>,
 }
@@ -85,6 +89,7 @@ impl<R: Rules> Active<R> {
             leaving: Leaving::default(),
             deletes: Deletes::default(),
             passed: Passed::default(),
+            mirroring: Mirroring::default(),
             fall: None,
         }
     }
@@ -94,6 +99,7 @@ impl<R: Rules> Active<R> {
             Event::Append { ticket, batch, oldest, transaction } => {
                 self.append(now, common, Incoming { ticket, batch, oldest, transaction });
             }
+            Event::MirrorAppend { ticket, mirrored } => self.append_mirrored(now, common, ticket, mirrored),
             Event::Enrolled { tag, answer } => self.on_enrolled(now, common, tag, answer),
             Event::EndTransaction { ticket, end, wall } => self.end_transaction(now, common, ticket, end, wall),
             Event::AddAnswer(answer) => {
@@ -114,6 +120,7 @@ impl<R: Rules> Active<R> {
                 }
                 self.on_roll_proposed(common, tag, &outcome);
                 self.on_delete_proposed(common, tag, &outcome);
+                self.mirroring.on_proposed(now, common, tag);
             }
             Event::Members { tag, choice } => {
                 if let Tail::Opening(opening) = &mut self.tail {
@@ -181,12 +188,14 @@ impl<R: Rules> Active<R> {
             opening.on_record_read(now, common, tag);
         }
         self.on_roll_read(now, common, tag, answered);
+        self.mirroring.on_record_read(common, tag, answered);
     }
 
     /// Follows up on whatever was handled. An answer: it can't go on like this.
     pub fn settle(&mut self, now: Time, common: &mut Common) -> Option<Fall> {
         self.tick_roll(now, common);
         self.pass_on(common);
+        self.settle_mirror(now, common);
         self.check_drained(common);
         self.fall.take()
     }
@@ -196,6 +205,7 @@ impl<R: Rules> Active<R> {
         self.pipeline.fail(common);
         self.enrolments.fail(common);
         self.deletes.fail(common);
+        self.mirroring.fail(common);
     }
 
     pub fn deadline(&self, common: &Common) -> Option<Time> {
@@ -208,7 +218,7 @@ impl<R: Rules> Active<R> {
             Some(roll) => roll.deadline(),
             None => self.facts(common).and_then(|facts| self.policy.ask_at(&facts)),
         };
-        tail.into_iter().chain(roll).min()
+        tail.into_iter().chain(roll).chain(self.mirroring.deadline()).min()
     }
 
     pub fn bounds(&self, common: &Common) -> Bounds {
@@ -247,18 +257,23 @@ impl<R: Rules> Active<R> {
 /// The way of a batch.
 impl<R: Rules> Active<R> {
     fn append(&mut self, now: Time, common: &mut Common, incoming: Incoming) {
-        let ticket = incoming.ticket;
-        if self.leaving.is_draining() {
-            return common.refuse(ticket, ErrorCode::ShuttingDown, "this gateway is stopping".to_owned());
-        }
-        let sent = self.tail.writing().map_or(0, |writing| writing.owner.unacked().1);
-        if self.pipeline.unsent_bytes() + self.enrolments.bytes() + sent >= common.config.partition_bytes {
-            let reason = format!("partition {}: too many bytes are in flight", common.id);
-            return common.refuse(ticket, ErrorCode::Overloaded, reason);
-        }
-        if self.take(now, common, incoming, false) {
+        if !self.refuse_if_full(common, incoming.ticket) && self.take(now, common, incoming, false) {
             self.pump(now, common);
         }
+    }
+
+    /// Rejects an append if the partition cannot take one now.
+    fn refuse_if_full(&self, common: &mut Common, ticket: Ticket) -> bool {
+        let sent = self.tail.writing().map_or(0, |writing| writing.owner.unacked().1);
+        if self.leaving.is_draining() {
+            common.refuse(ticket, ErrorCode::ShuttingDown, "this gateway is stopping".to_owned());
+        } else if self.pipeline.unsent_bytes() + self.enrolments.bytes() + sent >= common.config.partition_bytes {
+            let reason = format!("partition {}: too many bytes are waiting for an acknowledgement", common.id);
+            common.refuse(ticket, ErrorCode::Overloaded, reason);
+        } else {
+            return false;
+        }
+        true
     }
 
     /// Packs what may be sent, opens a segment if there is need for one, and passes on what the owner wants.

@@ -151,6 +151,7 @@ impl Common {
     pub fn turn_away(&mut self, event: Event, code: ErrorCode, why: &str) {
         match event {
             Event::Append { ticket, .. }
+            | Event::MirrorAppend { ticket, .. }
             | Event::EndTransaction { ticket, .. }
             | Event::DeleteRecords { ticket, .. }
             | Event::ForceClose { ticket, .. } => {

@@ -15,6 +15,7 @@ use esker_types::{
 };
 use esker_wire::batch::Batch;
 
+use super::mirrored::Mirrored;
 use crate::ask::{End, Enrol, Enrolled};
 
 /// Chosen by the shell; names one `Append` or `DeleteRecords`, which is answered by exactly one `Complete`.
@@ -58,6 +59,11 @@ pub enum Event {
         /// Of a batch in a transaction: the transactional id, and whether the batch makes the partition part of it; see
         /// [`Enrol::joins`].
         transaction: Option<(Arc<str>, bool)>,
+    },
+    /// Batches of another cluster, at their own offsets. Completed when all of them are acked.
+    MirrorAppend {
+        ticket: Ticket,
+        mirrored: Mirrored,
     },
     /// Answer to `Enrol`.
     Enrolled {

@@ -88,6 +88,7 @@ impl<R: Rules> Recovering<R> {
                 _,
                 event @ (Event::Append { .. }
                 | Event::EndTransaction { .. }
+                | Event::MirrorAppend { .. }
                 | Event::DeleteRecords { .. }
                 | Event::Drain),
             ) => {

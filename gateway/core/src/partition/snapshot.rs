@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use esker_bookie_core::owner::{Draft, Totals};
 use esker_types::entry::NO_SNAPSHOT;
-use esker_types::{Entry, EntryId, EntryKind, Offset, Rules, SegmentPrologue};
+use esker_types::{Entry, EntryId, EntryKind, Offset, Rule, Rules, SegmentPrologue};
 use prost::Message;
 
 use crate::producers::{ProducerTable, SnapshotReader, TableLimits, Transactions, transactions_of};
@@ -105,7 +105,12 @@ impl<R: Rules> Rebuild<R> {
 
     fn push_data(&mut self, entry: &Entry) -> Option<()> {
         // Owners write the chunks of a snapshot one behind the other, so data comes only when the table is there.
-        self.table.as_mut()?.replay_entry(entry.payload()).ok()
+        let table = self.table.as_mut()?;
+        if entry.header.origin.is_foreign() && R::holds(Rule::ForeignLeavesNoState) {
+            table.skip_to(entry.header.end_offset());
+            return Some(());
+        }
+        table.replay_entry(entry.payload()).ok()
     }
 }
 
@@ -155,7 +160,7 @@ impl<R: Rules> FinalSnapshot<R> {
 /// Base timestamp of the first batch, -1 if there is none.
 fn first_timestamp(entry: &Entry) -> i64 {
     match entry.header.kind {
-        EntryKind::Data => esker_wire::batch::BatchHeader::parse(&entry.payload()).map_or(-1, |h| h.base_ts),
+        EntryKind::Data => esker_wire::batch::BatchHeader::parse(&entry.payload()).map_or(-1, |h| h.first_ts()),
         _ => -1,
     }
 }

@@ -181,6 +181,12 @@ impl<R: Rules> ProducerTable<R> {
         self.folded(self.pending_end()).transactions.undecided_from()
     }
 
+    /// Where the first transaction begins whose marker is not committed.
+    pub fn first_open(&self) -> Option<Offset> {
+        let pending = || self.pending.values().filter_map(|queue| queue.back()?.after.open).min();
+        self.committed.transactions.undecided_from().or_else(pending)
+    }
+
     /// Those that the log knows, with their last batches.
     pub fn known(&self) -> Vec<KnownProducer> {
         let known = |(id, producer): (ProducerId, &super::producer::Producer)| KnownProducer {
@@ -358,6 +364,11 @@ impl<R: Rules> ProducerTable<R> {
             }
         };
         self.committed.fold(max_ts, header.end_offset(), step, self.limits);
+    }
+
+    /// Replays a mirrored entry. Its producer ids belong to another cluster (M3).
+    pub fn skip_to(&mut self, end_offset: Offset) {
+        self.committed.fold(-1, end_offset, None, self.limits);
     }
 
     /// Replays the payload of a data entry whose checksum was verified.

@@ -274,7 +274,7 @@ fn wanted_live(asked: &[Asked], replays: &Replays) -> usize {
     }
     let is_live = |asked: &&Asked| {
         let Ok(Following { handle, .. }) = &asked.state else { return false };
-        replays.tail(handle, handle.news(), asked.request.fetch_offset, 0).is_some()
+        replays.tail(handle, (handle.news(), false), asked.request.fetch_offset, 0).is_some()
     };
     let limits =
         asked.iter().filter(is_live).map(|asked| usize::try_from(asked.request.partition_max_bytes).unwrap_or(0));

@@ -1,10 +1,11 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use esker_gateway_core::partition::Completed;
 use esker_types::error::ErrorInfo;
 use esker_types::frame::{FLAG_ANSWER, FLAG_ERROR};
-use esker_types::{ErrorCode, Frame, opcode};
-use esker_wire::native::Produced;
+use esker_types::{ErrorCode, Frame, Offset, opcode};
+use esker_wire::native::{MirrorAppended, Produced};
 use tokio::sync::mpsc;
 
 use super::connection::Client;
@@ -22,6 +23,14 @@ pub struct Pending {
     request_id: u64,
     arrived: Instant,
     state: State,
+    request: Request,
+}
+
+#[derive(Clone, Copy)]
+enum Request {
+    Produce,
+    /// With the end of its batches. None: it only reports.
+    MirrorAppend(Option<Offset>),
 }
 
 enum State {
@@ -33,11 +42,15 @@ enum State {
 
 impl Pending {
     pub fn shard(request_id: u64, submitted: Submitted, arrived: Instant) -> Self {
-        Self { request_id, arrived, state: State::Shard(submitted) }
+        Self { request_id, arrived, state: State::Shard(submitted), request: Request::Produce }
+    }
+
+    pub fn mirrored(request_id: u64, submitted: Submitted, end: Option<Offset>, arrived: Instant) -> Self {
+        Self { request: Request::MirrorAppend(end), ..Self::shard(request_id, submitted, arrived) }
     }
 
     pub fn error(request_id: u64, error: ErrorInfo) -> Self {
-        Self { request_id, arrived: Instant::now(), state: State::Error(error) }
+        Self { request_id, arrived: Instant::now(), state: State::Error(error), request: Request::Produce }
     }
 
     pub fn last(error: ErrorInfo) -> Self {
@@ -92,7 +105,7 @@ pub async fn write(
 /// Waits for the outcome. None: the client asked for no answer, or there is nothing to say.
 async fn settle(client: &Client, handle: &Handle, pending: Pending, failed: &AtomicBool) -> Option<Frame> {
     let gateway = &client.gateway;
-    let Pending { request_id, arrived, state } = pending;
+    let Pending { request_id, arrived, state, request } = pending;
     let outcome = match state {
         State::Shard(Submitted { outcome, append_time_ms, amount }) => match outcome.await {
             Ok(Ok(completed)) => Ok((completed, append_time_ms, amount)),
@@ -110,13 +123,20 @@ async fn settle(client: &Client, handle: &Handle, pending: Pending, failed: &Ato
         Ok((completed, append_time_ms, amount)) => {
             handle.counters(&gateway.telemetry.usage).taken(Door::Quic, amount);
             client.counters.taken(Door::Quic, amount);
-            let answer = Produced {
-                base_offset: completed.base_offset,
-                append_time_ms,
-                log_start: handle.news().log_start,
-                duplicate: completed.duplicate,
+            let Completed { base_offset, duplicate } = completed;
+            let log_start = handle.news().log_start;
+            let frame = match request {
+                Request::Produce => {
+                    let answer = Produced { base_offset, append_time_ms, log_start, duplicate };
+                    Frame::new(opcode::client::PRODUCE, request_id, &answer)
+                }
+                Request::MirrorAppend(end) => {
+                    let mut answer = MirrorAppended::default();
+                    (answer.end, answer.log_start) = (end.unwrap_or(base_offset), log_start);
+                    Frame::new(opcode::client::MIRROR_APPEND, request_id, &answer)
+                }
             };
-            let frame = Frame { flags: FLAG_ANSWER, ..Frame::new(opcode::client::PRODUCE, request_id, &answer) };
+            let frame = Frame { flags: FLAG_ANSWER, ..frame };
             (request_id != 0).then_some(frame)
         }
         Err(error) => {

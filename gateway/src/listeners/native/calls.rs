@@ -3,6 +3,7 @@
 
 mod groups;
 mod members;
+mod mirrors;
 mod quotas;
 mod rights;
 mod topics;
@@ -63,6 +64,11 @@ async fn answer(caller: Caller<'_>, client_id: &str, frame: &Frame) -> Option<Fr
         opcode::client::CALL_PURGE_TOPIC => call!(trash::purge),
         opcode::client::CALL_ALTER_TOPIC => call!(topics::alter, client_id, false),
         opcode::client::CALL_VALIDATE_ALTER_TOPIC => call!(topics::alter, client_id, true),
+        opcode::client::CALL_CREATE_MIRROR => call!(mirrors::create, client_id),
+        opcode::client::CALL_SET_MIRROR => call!(crate::admin::mirrors::set),
+        opcode::client::CALL_LIST_MIRRORS => call!(crate::admin::mirrors::list),
+        opcode::client::CALL_DESCRIBE_MIRROR => call!(crate::admin::mirrors::describe),
+        opcode::client::CALL_MIRROR_OFFSETS => call!(mirrors::copy_offsets),
         opcode::client::CALL_DELETE_RECORDS => call!(partitions::delete_records),
         opcode::client::CALL_INIT_PRODUCER => call!(partitions::init_producer),
         opcode::client::CALL_LIST_OFFSETS => call!(partitions::list_offsets),

@@ -208,6 +208,10 @@ async fn stream(client: Arc<Client>, send: quinn::SendStream, recv: quinn::RecvS
                 let _counted = client.lane.enter(Kind::Live);
                 produce::serve(&client, frame, &mut reader, writer).await
             }
+            opcode::client::MIRROR_OPEN => {
+                let _counted = client.lane.enter(Kind::Live);
+                super::mirror::serve(&client, frame, &mut reader, writer).await
+            }
             opcode::client::READ_OPEN => read::serve(&client, frame, writer).await,
             _ => calls::serve(&client, frame, &mut reader, &mut writer).await,
         },

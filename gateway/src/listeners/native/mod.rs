@@ -9,6 +9,7 @@ mod frames;
 mod isolation;
 mod lane;
 mod login;
+mod mirror;
 mod produce;
 mod read;
 mod welcome;

@@ -132,7 +132,7 @@ async fn take_batches(
     }
 }
 
-async fn until_gone(news: &mut watch::Receiver<News>) {
+pub(super) async fn until_gone(news: &mut watch::Receiver<News>) {
     // An error means the same: the handle is gone.
     drop(news.wait_for(|news| news.gone || news.deleted).await);
 }
@@ -157,7 +157,7 @@ async fn submit(
 }
 
 /// Nothing more is appended; frames that are under way are answered, so that the client knows.
-async fn refuse_rest(reader: &mut FrameReader, pending: &mpsc::Sender<Pending>) -> Result<(), StreamError> {
+pub(super) async fn refuse_rest(reader: &mut FrameReader, pending: &mpsc::Sender<Pending>) -> Result<(), StreamError> {
     while let Ok(Some(received)) = reader.next_within(LAST_WORDS).await {
         answer_now(pending, &received.frame, earlier_failed()).await;
     }
@@ -165,16 +165,16 @@ async fn refuse_rest(reader: &mut FrameReader, pending: &mpsc::Sender<Pending>) 
     Ok(())
 }
 
-fn earlier_failed() -> ErrorInfo {
+pub(super) fn earlier_failed() -> ErrorInfo {
     ErrorInfo::new(ErrorCode::EarlierBatchFailed, "an earlier batch of this stream failed; open another stream")
 }
 
-async fn answer_now(pending: &mpsc::Sender<Pending>, frame: &Frame, error: ErrorInfo) {
+pub(super) async fn answer_now(pending: &mpsc::Sender<Pending>, frame: &Frame, error: ErrorInfo) {
     // Closed: the client reads no answers.
     let _ = pending.send(Pending::error(frame.request_id, error)).await;
 }
 
-async fn refuse(writer: &mut FrameWriter, open: &Frame, error: &ErrorInfo) {
+pub(super) async fn refuse(writer: &mut FrameWriter, open: &Frame, error: &ErrorInfo) {
     // A client that is gone needs no answer.
     let _ = writer.write(&open.error_answer(error)).await;
     writer.finish();

@@ -112,13 +112,15 @@ async fn begin(client: &Client, open: &Frame) -> Result<(Reading, ReadOpened), E
     };
     let most = gateway.config.read.push_bytes.as_usize().min(client.quota.response_bytes_max());
     let asked = usize::try_from(request.push_bytes_max).unwrap_or(usize::MAX);
+    let mut reader = PartitionReader::default();
+    reader.set_committed(request.committed);
     let reading = Reading {
         gateway: gateway.clone(),
         news: handle.follow(),
         standing,
         quota: client.quota.clone(),
         client: client.counters.clone(),
-        reader: PartitionReader::default(),
+        reader,
         handle,
         lane: client.lane.clone(),
         counted: None,

@@ -98,6 +98,7 @@ impl Job {
     async fn read(&mut self) -> Result<Chunk, ReadError> {
         let mut span = self.offset..self.news.high_watermark;
         self.reader.limit_bookie_reads(self.bytes_max);
+        self.reader.set_committed(self.committed);
         let found = self.reader.next_after_gap(&self.path, &self.handle, &mut span, self.bytes_max).await?;
         let (start, source, mut entries) = (span.start, self.reader.source(), found.unwrap_or_default());
         let stable = if self.committed { self.news.last_stable } else { Offset::MAX };

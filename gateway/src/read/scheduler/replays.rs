@@ -12,6 +12,7 @@ use super::cursor::{Cursor, Ready};
 use super::{Connection, Cursors, IDLE_CONTENDED, Scheduler};
 use crate::read::{ReadError, Source, skip_gap};
 use crate::storage::partition::{Handle, News};
+use crate::storage::tail::CachedEntry;
 
 /// The smallest estimate for a load: the bucket is read in whole blocks.
 const LOAD_MIN: usize = BLOCK_TARGET;
@@ -67,7 +68,7 @@ impl Replays {
         }
         if found.is_some() {
             path.metrics.looked_for(false);
-        } else if let Some(ready) = self.tail(handle, news, offset, bytes_max) {
+        } else if let Some(ready) = self.tail(handle, (news, committed), offset, bytes_max) {
             path.metrics.looked_for(true);
             open.remove(&id);
             return Ok(Some(ready));
@@ -85,12 +86,21 @@ impl Replays {
     }
 
     /// What the tail cache has at `offset`.
-    pub fn tail(&self, handle: &Handle, news: News, offset: Offset, bytes_max: usize) -> Option<Ready> {
+    pub fn tail(
+        &self,
+        handle: &Handle,
+        (news, committed): (News, bool),
+        offset: Offset,
+        bytes_max: usize,
+    ) -> Option<Ready> {
         // Cached entries of another leader's partition can be from this gateway's own term, and never acknowledged.
         if handle.closed_only {
             return None;
         }
-        let entries = self.scheduler.path.storage.tail.read(handle.id, offset, news.high_watermark, bytes_max)?;
+        let mut entries = self.scheduler.path.storage.tail.read(handle.id, offset, news.high_watermark, bytes_max)?;
+        if committed {
+            CachedEntry::hide_aborted(&mut entries);
+        }
         let mut start = offset;
         let has_record = skip_gap(&entries, &mut start);
         has_record.then_some(Ready { start, end: Offset::MAX, entries, aborted: None, source: Source::Tail })

@@ -11,6 +11,7 @@ use esker_gateway_core::producers::Transactions;
 use esker_metadata_core::PartitionRecord;
 use esker_types::{Epoch, Offset, PartitionId, Time, TopicId};
 
+use super::mirror_report::MirrorReport;
 use super::passed::Passed;
 use super::rules::BatchRules;
 use crate::telemetry::usage::{Counters, Usage};
@@ -37,6 +38,8 @@ pub struct Handle {
     counters: OnceLock<Arc<Counters>>,
     /// Transactions at the end of segments that precede a lost range, by segment number. At most one entry per range.
     pub before_loss: Mutex<HashMap<u64, Arc<Transactions>>>,
+    /// None: no mirror has sent a request to this leader.
+    pub mirror_report: Mutex<Option<Box<MirrorReport>>>,
 }
 
 /// What readers and producers wait for. Moves forward only.
@@ -83,6 +86,7 @@ impl Handle {
             passed: Passed::default(),
             counters: OnceLock::new(),
             before_loss: Mutex::default(),
+            mirror_report: Mutex::default(),
         }
     }
 

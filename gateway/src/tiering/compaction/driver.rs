@@ -169,7 +169,11 @@ impl Compactor {
         while let Some(piece) = source.next().await? {
             let cleaner = cleaner.clone();
             let checked = self.blocking(move || {
-                for batch in piece.entries()?.iter().flat_map(batches) {
+                let entries = piece.entries()?;
+                if entries.iter().any(|entry| entry.header.origin.is_aborted()) {
+                    return Ok(None);
+                }
+                for batch in entries.iter().flat_map(batches) {
                     let batch = batch?;
                     // An empty batch only stands for the offsets of removed records.
                     if batch.count() > 0 && clean(&cleaner, &batch, &piece, &mut kept)? != Left::All {
@@ -227,8 +231,13 @@ fn clean(cleaner: &Shared, batch: &Batch, piece: &Piece, kept: &mut Kept) -> Res
     cleaner.lock().pass.clean(batch, &piece.aborted, kept).map_err(|error| error.to_string())
 }
 
+/// Aborted batches of a mirror count as a gap.
 fn payload(entry: &Entry) -> Option<Bytes> {
-    (entry.header.kind == EntryKind::Data).then(|| entry.payload())
+    let end = entry.header.end_offset();
+    match entry.header.origin.is_aborted() && entry.header.count > 0 {
+        true => Some(Batch::hole(end - 1, end).into_bytes()),
+        false => (entry.header.kind == EntryKind::Data).then(|| entry.payload()),
+    }
 }
 
 fn batches(entry: &Entry) -> impl Iterator<Item = Result<Batch, String>> + use<> {

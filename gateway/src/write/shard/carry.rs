@@ -147,9 +147,7 @@ impl Shard {
         if header.kind != EntryKind::Data || header.count == 0 {
             return;
         }
-        let (base_offset, end_offset) = (header.base_offset, header.end_offset());
-        let (max_ts, batches) = (header.max_ts, entry.payload());
-        let cached = CachedEntry { base_offset, end_offset, max_ts, batches, aborted: None, compacted: false };
+        let cached = CachedEntry::new(header, entry.payload());
         self.services.metrics.appended_bytes.inc_by(cached.batches.len() as u64);
         self.services.metrics.appended_entries.inc();
         self.services.tail.insert(id, cached);

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use esker_bookie_client::{BookieEvent, Sink};
 use esker_gateway_core::ask::End;
-use esker_gateway_core::partition::{Event, Location, Partition, Refusal, Settings, Transfer};
+use esker_gateway_core::partition::{Event, Location, Mirrored, Partition, Refusal, Settings, Transfer};
 use esker_metadata_core::PartitionInfo;
 use esker_net::BoxFuture;
 use esker_types::{AllRules, Epoch, GatewayId, Member, Offset, PartitionId, SessionId, Time, Zones};
@@ -54,6 +54,13 @@ pub enum Control {
     Drain {
         partition: PartitionId,
         done: oneshot::Sender<()>,
+    },
+    /// Batches of another cluster. The sender holds `room`, as for an [`Append`].
+    MirrorAppend {
+        handle: Arc<Handle>,
+        mirrored: Mirrored,
+        reply: oneshot::Sender<Outcome>,
+        room: Room,
     },
     /// Close the open segment; see [`Event::Flush`].
     Flush(PartitionId),

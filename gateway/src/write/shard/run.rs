@@ -16,7 +16,7 @@ use super::early::EarlyTransfers;
 use super::mailbox::{Append, Control, Inbox, PartitionNews, Shards};
 use super::proposer::Proposer;
 use super::slot::{Slot, refuse};
-use super::tickets::Outcome;
+use super::tickets::{Outcome, Room};
 use super::timers::Timers;
 use super::transfers::Transfers;
 use crate::clock::{Ages, Clock};
@@ -134,8 +134,18 @@ impl Shard {
     fn on_append(&mut self, now: Time, append: Append) {
         let Append { handle, batch, oldest, transaction, reply, room, sent } = append;
         self.services.metrics.stages.queued(now.since(sent));
+        self.write(now, &handle, (reply, room), |ticket| Event::Append { ticket, batch, oldest, transaction });
+    }
+
+    fn write(
+        &mut self,
+        now: Time,
+        handle: &Arc<Handle>,
+        (reply, room): (oneshot::Sender<Outcome>, Room),
+        event: impl FnOnce(Ticket) -> Event,
+    ) {
         // The handle, not the id: a stream that opened before the partition left and came back must not go on.
-        let slot = self.slots.get_mut(&handle.id).filter(|slot| Arc::ptr_eq(&slot.handle, &handle));
+        let slot = self.slots.get_mut(&handle.id).filter(|slot| Arc::ptr_eq(&slot.handle, handle));
         let Some(slot) = slot else {
             // The stream is gone if nobody listens.
             let _ = reply.send(refuse(ErrorCode::NotOwner, "this gateway does not lead the partition"));
@@ -150,7 +160,7 @@ impl Shard {
             return;
         }
         let ticket = slot.tickets.open(reply, room, now + self.services.append_timeout);
-        slot.core.handle(now, Event::Append { ticket, batch, oldest, transaction });
+        slot.core.handle(now, event(ticket));
         mark(&mut self.dirty, handle.id, slot);
     }
 
@@ -189,6 +199,9 @@ impl Shard {
                 let Some(slot) = slot.filter(|slot| matches!(slot.core.phase(), Phase::Ready { .. })) else { return };
                 slot.draining = Some(done);
                 self.feed(now, partition, Event::Drain);
+            }
+            Control::MirrorAppend { handle, mirrored, reply, room } => {
+                self.write(now, &handle, (reply, room), |ticket| Event::MirrorAppend { ticket, mirrored });
             }
             Control::Flush(partition) => self.feed(now, partition, Event::Flush),
             Control::DeleteRecords { partition, before, reply } => {

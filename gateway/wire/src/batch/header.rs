@@ -117,6 +117,11 @@ impl BatchHeader {
         }
     }
 
+    /// The first record's timestamp. If a delete horizon has taken its place, the largest one.
+    pub fn first_ts(&self) -> i64 {
+        if self.attributes & DELETE_HORIZON != 0 { self.max_ts } else { self.base_ts }
+    }
+
     /// Sequence of the last record. Sequences wrap from 2^31 - 1 to 0.
     pub fn last_sequence(&self) -> i32 {
         next_sequence(self.base_sequence, self.last_offset_delta)

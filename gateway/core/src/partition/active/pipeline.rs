@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use esker_bookie_core::owner::Draft;
-use esker_types::{Entry, EntryKind, Epoch, ErrorCode, Offset, ProducerId, Rule, Rules, Time};
+use esker_types::{Entry, EntryKind, Epoch, ErrorCode, Offset, Origin, ProducerId, Rule, Rules, Time};
 use esker_wire::batch::{Batch, Marker};
 
 use crate::ask::End;
 use crate::partition::common::Common;
 use crate::partition::event::{Effect, Ticket};
+use crate::partition::mirrored::{HOLE_MAX, Mirrored};
 use crate::producers::{Admission, Ending, ProducerTable, Sequence};
 
 /// What is in flight and what waits follow each other from the high watermark to `next_offset` without a gap, and the
@@ -63,9 +64,14 @@ pub(super) enum Taken {
 
 /// A batch with its offset that is in no entry yet.
 struct Waiting {
-    ticket: Ticket,
+    /// None: a later batch of the same mirror request has it.
+    ticket: Option<Ticket>,
     batch: Batch,
+    origin: Origin,
+    /// The first offset that it uses up. A mirrored batch also uses up the gap before it.
     base_offset: Offset,
+    /// Exclusive.
+    end_offset: Offset,
 }
 
 /// A batch in an entry that is not acked.
@@ -94,6 +100,10 @@ impl<R: Rules> Pipeline<R> {
 
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
+    }
+
+    pub fn next_offset(&self) -> Offset {
+        self.next_offset
     }
 
     /// As of all batches with an offset; see [`ProducerTable::snapshot_at`].
@@ -166,11 +176,40 @@ impl<R: Rules> Pipeline<R> {
     }
 
     fn enqueue(&mut self, now: Time, ticket: Ticket, batch: Batch) {
-        let base_offset = self.next_offset;
-        self.next_offset += Offset::from(batch.count());
-        self.waiting_bytes += batch.bytes().len() as u64;
+        let end_offset = self.next_offset + Offset::from(batch.count());
+        self.push(Some(ticket), batch, Origin::Local, end_offset);
         self.last_taken = now;
-        self.waiting.push_back(Waiting { ticket, batch, base_offset });
+    }
+
+    fn push(&mut self, ticket: Option<Ticket>, batch: Batch, origin: Origin, end_offset: Offset) {
+        let base_offset = std::mem::replace(&mut self.next_offset, end_offset);
+        self.waiting_bytes += batch.bytes().len() as u64;
+        self.waiting.push_back(Waiting { ticket, batch, origin, base_offset, end_offset });
+    }
+
+    /// Appends batches of another cluster, which cover at least one offset. Every entry ends with a batch, if necessary an empty one.
+    pub fn take_mirrored(&mut self, now: Time, ticket: Ticket, mirrored: Mirrored) {
+        for (batch, origin) in mirrored.batches {
+            self.fill(batch.header().base_offset - HOLE_MAX);
+            self.push_mirrored(batch, origin);
+        }
+        self.fill(mirrored.end);
+        self.waiting.back_mut().expect("the request covers an offset").ticket = Some(ticket);
+        self.last_taken = now;
+    }
+
+    fn fill(&mut self, offset: Offset) {
+        while self.next_offset < offset {
+            let hole = Batch::hole(self.next_offset, offset.min(self.next_offset + HOLE_MAX));
+            self.push_mirrored(hole, Origin::Foreign);
+        }
+    }
+
+    fn push_mirrored(&mut self, batch: Batch, origin: Origin) {
+        let end_offset = batch.header().end_offset();
+        let count = u32::try_from(end_offset - self.next_offset).expect("wider gaps are filled");
+        self.producers.pend(None, self.next_offset, count, -1);
+        self.push(None, batch, origin, end_offset);
     }
 
     /// Gives a new batch its offsets; one that is repeated gets those of the first. `enrolled`: it may begin a transaction.
@@ -217,24 +256,27 @@ impl<R: Rules> Pipeline<R> {
     /// Makes the next entry of what is waiting: each batch's bytes are copied once, into their place. `epoch`: the
     /// partition's, which is Kafka's leader epoch.
     pub fn pack(&mut self, bytes_max: usize, epoch: Epoch) -> Option<Draft> {
-        let Waiting { batch: first, base_offset, .. } = self.waiting.front()?;
-        let (base_offset, first_ts) = (*base_offset, first.header().base_ts);
+        let Waiting { batch: first, origin, base_offset, .. } = self.waiting.front()?;
+        let (origin, base_offset, first_ts) = (*origin, *base_offset, first.header().first_ts());
         let mut bytes = 0;
         let fits = |waiting: &&Waiting| {
             bytes += waiting.batch.bytes().len();
-            bytes <= bytes_max
+            bytes <= bytes_max && waiting.origin == origin && waiting.end_offset - base_offset <= 2 * HOLE_MAX
         };
         let take = self.waiting.iter().take_while(fits).count().max(1);
         let payload = self.waiting.iter().take(take).map(|waiting| waiting.batch.bytes().len()).sum();
         let mut draft = Draft::new(EntryKind::Data, base_offset, payload);
-        draft.first_ts = first_ts;
-        for Waiting { ticket, batch, base_offset } in self.waiting.drain(..take) {
+        (draft.origin, draft.first_ts) = (origin, first_ts);
+        for Waiting { ticket, batch, base_offset, end_offset, .. } in self.waiting.drain(..take) {
+            let at = if origin.is_foreign() { batch.header().base_offset } else { base_offset };
             // Epochs are below 2^31.
-            draft.put_with(|out| batch.copy_assigned(out, base_offset, epoch.0 as i32));
-            draft.count += batch.count();
-            draft.max_ts = draft.max_ts.max(batch.header().largest_ts());
-            let end_offset = base_offset + Offset::from(batch.count());
-            self.in_flight.push_back(InFlight { ticket, base_offset, end_offset });
+            draft.put_with(|out| batch.copy_assigned(out, at, epoch.0 as i32));
+            draft.count += (end_offset - base_offset) as u32;
+            // Kafka's cleaner leaves empty batches with the timestamp of their removed records.
+            if batch.count() > 0 {
+                draft.max_ts = draft.max_ts.max(batch.header().largest_ts());
+            }
+            self.in_flight.extend(ticket.map(|ticket| InFlight { ticket, base_offset, end_offset }));
         }
         self.waiting_bytes -= payload as u64;
         Some(draft)
@@ -275,7 +317,7 @@ impl<R: Rules> Pipeline<R> {
                 common.refuse(ticket, ErrorCode::Moved, reason);
             }
         }
-        let waiting = std::mem::take(&mut self.waiting).into_iter().map(|waiting| waiting.ticket);
+        let waiting = std::mem::take(&mut self.waiting).into_iter().filter_map(|waiting| waiting.ticket);
         for ticket in waiting.chain(std::mem::take(&mut self.repeated).into_values().flatten()) {
             common.refuse(ticket, ErrorCode::NotOwner, format!("partition {id} is no longer led by this gateway"));
         }

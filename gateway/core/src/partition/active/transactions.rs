@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use esker_types::{ErrorCode, ProducerId, Rule, Rules, Time};
 
 use super::Active;
+use super::mirror::producer_refusal;
 use super::pipeline::{Incoming, Taken};
 use crate::ask::{End, Enrol, Enrolled};
 use crate::partition::common::Common;
@@ -28,6 +29,10 @@ struct Enrolment {
 impl Enrolments {
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
+    }
+
+    pub fn has(&self, producer: ProducerId) -> bool {
+        self.open.contains_key(&producer)
     }
 
     pub fn bytes(&self) -> u64 {
@@ -63,6 +68,10 @@ impl Enrolments {
 impl<R: Rules> Active<R> {
     /// Takes a batch, or asks for it first. `enrolled`: its transaction is known to be open elsewhere. True: there is more to write.
     pub(super) fn take(&mut self, now: Time, common: &mut Common, incoming: Incoming, enrolled: bool) -> bool {
+        if let Some(refusal) = producer_refusal(common) {
+            common.refuse(incoming.ticket, refusal.code, refusal.reason);
+            return false;
+        }
         let Some(incoming) = self.enrolments.queue(incoming) else { return false };
         match self.pipeline.take(now, common, incoming, enrolled || !R::holds(Rule::EnrolledFirst)) {
             Taken::ToWrite => true,
@@ -129,7 +138,9 @@ impl<R: Rules> Active<R> {
             // The mutant goes by producer and epoch.
             false => end.epoch < standing.epoch || (standing.open.is_none() && standing.ended != 0),
         });
-        match producers.last_pending(end.producer) {
+        let last_pending = producers.last_pending(end.producer);
+        match last_pending {
+            _ if !has_ended && self.end_without_marker(common, ticket, &end) => {}
             _ if !has_ended => {
                 self.pipeline.end(now, ticket, end, wall);
                 self.pump(now, common);

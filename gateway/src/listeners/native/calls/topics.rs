@@ -49,10 +49,10 @@ pub async fn alter(
     Ok(Done { revision })
 }
 
-fn options(client_id: &str, validate_only: bool) -> Options<'_> {
+pub(super) fn options(client_id: &str, validate_only: bool) -> Options<'_> {
     Options { validate_only, leader_wait: MADE_WAIT, mutations: Mutations::new(client_id, OverQuota::Wait) }
 }
 
-fn set(settings: Vec<KeyValue>) -> impl Iterator<Item = Setting> {
+pub(super) fn set(settings: Vec<KeyValue>) -> impl Iterator<Item = Setting> {
     settings.into_iter().map(|setting| Setting { name: setting.key, value: Some(setting.value) })
 }

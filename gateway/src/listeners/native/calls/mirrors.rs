@@ -1,0 +1,27 @@
+use esker_types::error::ErrorInfo;
+use esker_wire::native::{CreateMirror, CreatedTopic, MirrorOffsets, MirroredOffsets};
+
+use super::groups::failed;
+use super::topics::{options, set};
+use crate::admin::topics::NewTopic;
+use crate::admin::trash::topic_id;
+use crate::admin::{Caller, mirrors};
+
+pub async fn create(caller: Caller<'_>, request: CreateMirror, client_id: &str) -> Result<CreatedTopic, ErrorInfo> {
+    let topic = NewTopic {
+        name: request.name,
+        id: topic_id(&request.topic_id)?,
+        partitions: Some(request.partitions),
+        replication_factor: None,
+        configs: set(request.settings).collect(),
+    };
+    let created = mirrors::create(caller, topic, request.source, &mut options(client_id, false)).await?;
+    Ok(CreatedTopic { topic_id: created.id.0.to_vec(), partitions: created.partitions, revision: created.revision })
+}
+
+pub async fn copy_offsets(caller: Caller<'_>, request: MirrorOffsets) -> Result<MirroredOffsets, ErrorInfo> {
+    let stored = mirrors::copy_offsets(caller, &request.group, request.offsets).await;
+    let mut response = MirroredOffsets::default();
+    response.stored = stored.map_err(|refusal| failed(caller, &request.group, refusal))?;
+    Ok(response)
+}
