@@ -125,13 +125,14 @@ impl Registry<'_> {
         Ok(registered)
     }
 
-    /// What this instance must know before it answers anything (R11): the epochs of its open segments, and after a
+    /// What this instance must know before it answers anything (R11): the epochs of all partitions, and after a
     /// loss without a trace also the names of all segments that it should hold.
     pub async fn facts(&self, instance: InstanceId, needs_names: bool) -> Result<BootFacts, StartError> {
-        let open = self.directory.open_segments(instance).await?;
-        let open = open.into_iter().map(|on| (on.segment, on.epoch)).collect();
+        let answer = self.directory.open_segments(instance).await?;
+        let open = answer.open.into_iter().map(|on| (on.segment, on.epoch)).collect();
+        let epochs = answer.epochs.into_iter().map(|of| (of.partition, of.epoch)).collect();
         let named = if needs_names { self.directory.segments(instance).await? } else { Vec::new() };
-        Ok(BootFacts { open, named })
+        Ok(BootFacts { open, named, epochs })
     }
 }
 

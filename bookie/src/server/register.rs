@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use esker_metadata_client::{MetadataStore, ProposeError, ReadError};
 use esker_metadata_core::{
-    Answer, BookieQuery, BookieRecord, ClusterQuery, ClusterRecord, InstanceQuery, OpenOn, Query, RegisterBookie,
-    Reply, SegmentsQuery, VERSION_MAX,
+    Answer, BookieQuery, BookieRecord, ClusterQuery, ClusterRecord, InstanceQuery, OpenSegmentsAnswer, Query,
+    RegisterBookie, Reply, SegmentsQuery, VERSION_MAX,
 };
 use esker_types::backoff::Backoff;
-use esker_types::{BookieId, BootId, ErrorCode, InstanceId, SegmentId, SessionId};
+use esker_types::{BookieId, BootId, ErrorCode, InstanceId, PartitionId, SegmentId, SessionId};
 use tokio_util::sync::CancellationToken;
 
 /// Between two tries while metadata is out of reach.
@@ -104,11 +104,16 @@ impl Directory {
         }
     }
 
-    /// Open segments that name the instance, with the epochs below which it must refuse.
-    pub async fn open_segments(&self, instance: InstanceId) -> Result<Vec<OpenOn>, RegisterError> {
-        match self.ask(Query::OpenSegmentsOf(InstanceQuery { instance })).await? {
-            Answer::OpenSegmentsOf(answer) => Ok(answer.open),
-            _ => Err(RegisterError::Protocol),
+    /// Open segments that name the instance, and the epochs of all partitions.
+    pub async fn open_segments(&self, instance: InstanceId) -> Result<OpenSegmentsAnswer, RegisterError> {
+        let (mut all, mut epochs_from) = (OpenSegmentsAnswer { open: Vec::new(), epochs: Vec::new() }, PartitionId(0));
+        loop {
+            let query = Query::OpenSegmentsOf(InstanceQuery { instance, epochs_from });
+            let Answer::OpenSegmentsOf(page) = self.ask(query).await? else { return Err(RegisterError::Protocol) };
+            all.open.extend(page.open);
+            let Some(last) = page.epochs.last() else { return Ok(all) };
+            epochs_from = PartitionId(last.partition.0.saturating_add(1));
+            all.epochs.extend(page.epochs);
         }
     }
 

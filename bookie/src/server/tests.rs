@@ -364,6 +364,28 @@ async fn epochs_of_open_segments_are_known_before_the_port_opens() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn epochs_of_partitions_without_an_open_segment_are_known_too() {
+    let (mut world, dir) = (World::new(), TempDir::new().unwrap());
+    let server = world.start(config(&dir, "a")).await.unwrap();
+    let segment = world.open_segment(&[&server]);
+    let entries = chained(segment, 2, 10);
+    let mut gateway = world.gateway(&server).await;
+    gateway.add_all(&entries[..1]).await;
+    gateway.acked(1).await;
+    world.close_segment(&entries[..1], &[&server]);
+    server.stop().await;
+    drop(server);
+    // The disk has no fence, as after a rollback.
+    world.apply(Assign { partition: segment.partition, expect_epoch: Epoch(1), session: world.session });
+    let server = world.start(config(&dir, "a")).await.unwrap();
+    let mut gateway = world.gateway(&server).await;
+    gateway.add_all(&entries[1..]).await;
+    let status = gateway.status().await;
+    assert_eq!((status.kind, status.max_epoch), (AddStatusKind::Fenced, Epoch(2)));
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_durable_position_is_reported() {
     let (world, dir) = (World::new(), TempDir::new().unwrap());
     let server = world.start(config(&dir, "a")).await.unwrap();

@@ -11,6 +11,9 @@ use crate::records::{
 use crate::repair::{CopiesAnswer, CopiesQuery};
 use crate::state::State;
 
+/// At most 150 KB of a response, whose limit is 1 MiB.
+const EPOCHS_PAGE: usize = 8_192;
+
 crate::messages! {
     pub struct ClusterQuery {}
     pub struct SummaryQuery {}
@@ -25,7 +28,11 @@ crate::messages! {
         1 instance: InstanceId = [bytes = "vec"],
         2 segments: Vec<SegmentId> = [message, repeated],
     }
-    pub struct InstanceQuery { 1 instance: InstanceId = [bytes = "vec"] }
+    pub struct InstanceQuery {
+        1 instance: InstanceId = [bytes = "vec"],
+        /// The first partition of the page of epochs. Only the page from 0 lists the open segments.
+        90 epochs_from: PartitionId = [uint64],
+    }
     pub struct SegmentsQuery { 1 instance: InstanceId = [bytes = "vec"] }
     pub struct BookieQuery { 1 name: String = [string] }
     pub struct GatewayQuery { 1 name: String = [string] }
@@ -55,7 +62,15 @@ crate::messages! {
         1 segment: SegmentId = [message, required],
         2 epoch: Epoch = [uint32],
     }
-    pub struct OpenSegmentsAnswer { 1 open: Vec<OpenOn> = [message, repeated] }
+    pub struct PartitionEpoch {
+        1 partition: PartitionId = [uint64],
+        2 epoch: Epoch = [uint32],
+    }
+    pub struct OpenSegmentsAnswer {
+        1 open: Vec<OpenOn> = [message, repeated],
+        /// A page of the epochs of all partitions, in order. Empty after the last page, and from an older metadata node.
+        90 epochs: Vec<PartitionEpoch> = [message, repeated],
+    }
     /// Open and closed segments that name the instance as member or holder, as bookies call them, in order.
     pub struct SegmentsAnswer { 1 segments: Vec<SegmentId> = [message, repeated] }
     pub struct BookieAnswer { 1 bookie: Option<Arc<BookieRecord>> = [message, optional] }
@@ -80,7 +95,7 @@ crate::union! {
         2 Partition(PartitionQuery),
         3 Topic(TopicQuery),
         4 BookieGc(GcQuery),
-        /// All open segments that name an instance: read at every boot of a bookie (R11).
+        /// All open segments that name an instance, and all epochs: read at every boot of a bookie (R11).
         5 OpenSegmentsOf(InstanceQuery),
         6 BookieByName(BookieQuery),
         7 GatewayByName(GatewayQuery),
@@ -136,9 +151,10 @@ impl State {
                 verdicts: q.segments.iter().map(|segment| gc::verdict(self, q.instance, *segment)).collect(),
                 incarnation: self.cluster().map_or(0, |cluster| cluster.incarnation),
             }),
-            Query::OpenSegmentsOf(q) => {
-                Answer::OpenSegmentsOf(OpenSegmentsAnswer { open: self.open_segments_of(q.instance) })
-            }
+            Query::OpenSegmentsOf(q) => Answer::OpenSegmentsOf(OpenSegmentsAnswer {
+                open: if q.epochs_from.0 == 0 { self.open_segments_of(q.instance) } else { Vec::new() },
+                epochs: self.epochs_from(q.epochs_from),
+            }),
             Query::BookieByName(q) => {
                 Answer::BookieByName(BookieAnswer { bookie: self.bookie_by_name(&q.name).cloned() })
             }
@@ -158,6 +174,11 @@ impl State {
         };
         let on = |p: &Arc<PartitionRecord>| Some(OpenOn { segment: p.open_id()?, epoch: p.epoch });
         self.partitions().filter(named).filter_map(on).collect()
+    }
+
+    fn epochs_from(&self, from: PartitionId) -> Vec<PartitionEpoch> {
+        let page = self.partitions().skip_while(|p| p.id < from).take(EPOCHS_PAGE);
+        page.map(|p| PartitionEpoch { partition: p.id, epoch: p.epoch }).collect()
     }
 
     fn segments_of(&self, instance: InstanceId) -> Vec<SegmentId> {

@@ -52,7 +52,7 @@ pub enum Rule {
     DedupePending,
     /// R18: a duplicate is answered with the original offset.
     DuplicateKeepsOffset,
-    /// R11: a bookie reads the epochs of its open segments from metadata at every boot.
+    /// R11: a bookie reads the epochs of all partitions from metadata at every boot.
     EpochsReadAtBoot,
     /// R12: an object is committed only after it was read back whole.
     OffloadVerified,

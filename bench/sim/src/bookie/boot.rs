@@ -5,8 +5,8 @@ use esker_bookie_core::journal::gc::{GcPolicy, SegmentGc};
 use esker_bookie_core::journal::restart::{Evidence, Verdict, restart};
 use esker_bookie_core::journal::superblock::Superblock;
 use esker_bookie_core::journal::{JournalIds, Lsn};
-use esker_metadata_core::{Answer, Command, InstanceQuery, Query, RegisterBookie, Reply};
-use esker_types::{AllRules, BootId, Epoch, InstanceId, Rule, Rules, SegmentId};
+use esker_metadata_core::{Answer, Command, InstanceQuery, OpenSegmentsAnswer, Query, RegisterBookie, Reply};
+use esker_types::{AllRules, BootId, InstanceId, PartitionId, Rule, Rules, SegmentId};
 
 use crate::sometimes::Case;
 use crate::world::{What, World};
@@ -53,7 +53,12 @@ impl<R: Rules> World<R> {
         if !self.register(b, expect_boot_no, replaces) {
             return;
         }
-        let facts = BootFacts { open: self.open_segments_of(instance), named: self.named_segments(instance) };
+        let answer = self.boot_answer(instance);
+        let facts = BootFacts {
+            open: answer.open.iter().map(|open| (open.segment, open.epoch)).collect(),
+            named: self.named_segments(instance),
+            epochs: answer.epochs.iter().map(|of| (of.partition, of.epoch)).collect(),
+        };
         if restored.needs_names() {
             self.note_limbo(instance, &facts.named);
         }
@@ -62,7 +67,8 @@ impl<R: Rules> World<R> {
             let honest = restart::<AllRules, _>(ids, &self.bookies[b].disk, &evidence);
             self.note_silent_loss(instance, BookieState::<AllRules>::boot(ids, limits, honest, facts.clone()));
         }
-        self.bookies[b].boot_epochs = facts.open.iter().map(|(segment, epoch)| (segment.partition, *epoch)).collect();
+        self.bookies[b].boot_epochs =
+            self.metadata.state.partitions().map(|record| (record.id, record.epoch)).collect();
         self.bookies[b].state = Some(BookieState::boot(ids, limits, restored, facts));
         self.bookies[b].gc = SegmentGc::new(GcPolicy::default(), self.incarnation());
         let tick = self.rng.latency_ns(self.plan.upkeep_us());
@@ -122,7 +128,7 @@ impl<R: Rules> World<R> {
         let state = |segment| honest.segment(segment).unwrap_or((0, 0, false));
         // In limbo the copy promises nothing and denies nothing.
         let held = |segment| if state(segment).2 { u64::MAX } else { state(segment).1 };
-        self.oracle.fences_fallen(instance, |partition| honest.max_epoch(partition));
+        self.oracle.fences_fallen(instance, |partition| honest.stored_epoch(partition));
         for segment in self.oracle.fallen_short(instance, held) {
             let is_open = self.record(segment.partition).and_then(|record| record.open_id()) == Some(segment);
             if is_open {
@@ -132,17 +138,22 @@ impl<R: Rules> World<R> {
         }
     }
 
-    fn open_segments_of(&self, instance: InstanceId) -> Vec<(SegmentId, Epoch)> {
-        match self.metadata.state.answer(&Query::OpenSegmentsOf(InstanceQuery { instance })) {
-            Answer::OpenSegmentsOf(answer) => answer.open.iter().map(|open| (open.segment, open.epoch)).collect(),
-            _ => Vec::new(),
+    /// The partitions of a run fit the first page.
+    fn boot_answer(&self, instance: InstanceId) -> OpenSegmentsAnswer {
+        match self
+            .metadata
+            .state
+            .answer(&Query::OpenSegmentsOf(InstanceQuery { instance, epochs_from: PartitionId(0) }))
+        {
+            Answer::OpenSegmentsOf(answer) => answer,
+            _ => OpenSegmentsAnswer { open: Vec::new(), epochs: Vec::new() },
         }
     }
 
     fn named_segments(&self, instance: InstanceId) -> Vec<SegmentId> {
         let closed =
             self.metadata.state.segments().filter(|closed| closed.names(instance)).map(|closed| closed.segment);
-        closed.chain(self.open_segments_of(instance).into_iter().map(|(segment, _)| segment)).collect()
+        closed.chain(self.boot_answer(instance).open.into_iter().map(|open| open.segment)).collect()
     }
 
     pub(super) fn write_superblock(&mut self, b: usize, poisoned: bool) {
@@ -168,13 +179,13 @@ impl<R: Rules> World<R> {
         let instance = self.bookies[b].instance;
         let partitions: Vec<_> = self.oracle.promised_partitions(instance).collect();
         for partition in partitions {
-            let held = self.bookies[b].state.as_ref().map(|state| state.max_epoch(partition)).unwrap_or_default();
+            let held = self.bookies[b].state.as_ref().map(|state| state.stored_epoch(partition)).unwrap_or_default();
             self.oracle.fence_held(instance, partition, held);
         }
         self.tell_links(b);
     }
 
-    /// Every boot raises the fences of the open segments that name it to what metadata says, before it serves.
+    /// Every boot raises the fences of all partitions to what metadata says, before it serves.
     fn check_boot_epochs(&mut self, b: usize) {
         let epochs = std::mem::take(&mut self.bookies[b].boot_epochs);
         let Some(state) = &self.bookies[b].state else { return };

@@ -63,3 +63,10 @@ fn rolls_under_overload_back_off() {
         assert_clean(&plan);
     }
 }
+
+/// A disk was rolled back to before the fence of a segment that had been closed empty. The bookie read only the epochs of
+/// its open segments at boot, so it acknowledged the entries of the deposed leader.
+#[test]
+fn a_rolled_back_disk_keeps_the_fence_of_a_closed_segment() {
+    assert_clean(&Plan::from_seed(8_589_944_665));
+}

@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::marker::PhantomData;
 
-use esker_types::{Epoch, Rule, Rules, SegmentId};
+use esker_types::{Epoch, PartitionId, Rule, Rules, SegmentId};
 
 use super::files::Phase;
 use super::segment::SegmentState;
@@ -19,6 +19,9 @@ pub struct BootFacts {
     /// Every segment, open or closed, that names this instance as member or holder. Needed only if
     /// [`Restored::needs_names`]: the journal lost entries without a trace, maybe all of a segment.
     pub named: Vec<SegmentId>,
+    /// The current epoch of every partition. A disk that was rolled back may have lost the fence of a segment that is
+    /// closed by now. If it was closed empty, metadata no longer knows that this instance was a member.
+    pub epochs: BTreeMap<PartitionId, Epoch>,
 }
 
 impl<R: Rules> BookieState<R> {
@@ -66,6 +69,7 @@ impl<R: Rules> BookieState<R> {
             poisoned: false,
             segments,
             max_epoch,
+            boot_epochs: if R::holds(Rule::EpochsReadAtBoot) { facts.epochs } else { BTreeMap::new() },
             epoch_floor: Epoch(0),
             recovering: false,
             tombstones: restored.tombstones,

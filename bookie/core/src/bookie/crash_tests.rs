@@ -228,7 +228,7 @@ impl Life {
         assert!(self.rots || !lost, "{:?}", restored.verdict);
         let epochs = self.fenced.iter().map(|(partition, epoch)| (SegmentId { partition: *partition, n: 9 }, *epoch));
         let open = if lost { epochs.collect() } else { Vec::new() };
-        let facts = BootFacts { open, named: self.acked.keys().copied().collect() };
+        let facts = BootFacts { open, named: self.acked.keys().copied().collect(), ..BootFacts::default() };
         self.state = BookieState::boot(IDS, self.limits, restored, facts);
         let limbo: Vec<_> = self.state.segments.iter().filter(|(_, state)| state.limbo).collect();
         assert!(self.rots || limbo.is_empty(), "limbo without damage: {limbo:?}");

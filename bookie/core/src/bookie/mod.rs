@@ -97,6 +97,8 @@ pub struct BookieState<R: Rules> {
     segments: BTreeMap<SegmentId, SegmentState>,
     /// Highest fence of each partition, queued ones included. Never moves back but when the partition is deleted (I8).
     max_epoch: BTreeMap<PartitionId, Epoch>,
+    /// Each partition's epoch in metadata when this process started (R11). Not stored: every start reads it again.
+    boot_epochs: BTreeMap<PartitionId, Epoch>,
     /// Lowest epoch that is accepted for any partition: the first of the last metadata recovery's incarnation (R45).
     epoch_floor: Epoch,
     /// A metadata recovery has fenced this process, which therefore deletes nothing (R45).
@@ -167,7 +169,13 @@ impl<R: Rules> BookieState<R> {
         (self.next_seq - 1, self.durable_seq)
     }
 
+    /// The lowest epoch that is accepted for the partition.
     pub fn max_epoch(&self, partition: PartitionId) -> Epoch {
+        self.stored_epoch(partition).max(self.boot_epochs.get(&partition).copied().unwrap_or_default())
+    }
+
+    /// The same without the epochs that were read at boot: what the disk alone guarantees (I8).
+    pub fn stored_epoch(&self, partition: PartitionId) -> Epoch {
         self.max_epoch.get(&partition).copied().unwrap_or_default().max(self.epoch_floor)
     }
 

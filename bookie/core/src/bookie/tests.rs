@@ -295,12 +295,42 @@ fn a_partition_is_forgotten_only_without_segments() {
 
 #[test]
 fn boot_raises_epochs_and_makes_them_durable_before_it_opens() {
-    let facts = BootFacts { open: vec![(seg(1, 4), Epoch(8))], named: vec![] };
+    let facts = BootFacts { open: vec![(seg(1, 4), Epoch(8))], named: vec![], ..BootFacts::default() };
     let (mut node, _) = Node::<AllRules>::boot(Default::default(), Limits::default(), facts, &Evidence::default());
     node.add(seg(1, 4), 0, 7);
     assert_eq!(node.answers(), vec![(Fenced, 0)]);
     let (node, _) = Node::<AllRules>::boot(node.disk, Limits::default(), BootFacts::default(), &Evidence::default());
     assert_eq!(node.state.max_epoch(PartitionId(1)), Epoch(8));
+}
+
+/// Quorum 3/2. A new leader fences two members and closes the segment empty. One of the two is rolled back to before the
+/// fence, which the fault model allows. Returns how many members then acknowledge the old leader's entry.
+fn acks_for_a_deposed_leader<R: Rules>(rollback_is_detected: bool) -> usize {
+    let mut members = [(); 3].map(|()| Node::<R>::fresh(Limits::default()));
+    let image = members[0].disk.clone();
+    for member in &mut members[..2] {
+        member.fence(seg(1, 1), 2);
+        member.pump();
+    }
+    let metadata_lsn = if rollback_is_detected { members[0].state.durable_lsn() } else { Lsn(0) };
+    let facts = BootFacts { epochs: BTreeMap::from([(PartitionId(1), Epoch(2))]), ..BootFacts::default() };
+    members[0] = Node::boot(image, Limits::default(), facts, &Evidence { metadata_lsn, superblock: None }).0;
+    let mut acks = 0;
+    for member in &mut members {
+        member.add(seg(1, 1), 0, 1);
+        member.pump();
+        acks += usize::from(member.answers() == [(Ok, 1)]);
+    }
+    acks
+}
+
+#[test]
+fn a_rolled_back_disk_does_not_give_a_deposed_leader_an_ack_quorum() {
+    use esker_types::testing::{OneBroken, without};
+    for is_detected in [false, true] {
+        assert_eq!(acks_for_a_deposed_leader::<AllRules>(is_detected), 1);
+        assert_eq!(without(Rule::EpochsReadAtBoot, || acks_for_a_deposed_leader::<OneBroken>(is_detected)), 2);
+    }
 }
 
 #[test]
@@ -313,7 +343,7 @@ fn a_rolled_back_disk_puts_everything_that_is_named_into_limbo() {
     node.add(seg(2, 1), 0, 1);
     node.pump();
     let evidence = Evidence { metadata_lsn: node.state.durable_lsn(), superblock: None };
-    let facts = BootFacts { open: vec![(seg(2, 1), Epoch(1))], named: vec![seg(3, 9)] };
+    let facts = BootFacts { open: vec![(seg(2, 1), Epoch(1))], named: vec![seg(3, 9)], ..BootFacts::default() };
     let (mut node, restored) = Node::<AllRules>::boot(old, Limits::default(), facts, &evidence);
     assert!(restored.needs_names());
     for segment in [seg(1, 1), seg(2, 1), seg(3, 9)] {
@@ -379,7 +409,7 @@ fn each_mutant_breaks_its_rule_and_only_that() {
     assert_eq!(node.answers(), vec![(Ok, 1)]);
 
     let evidence = Evidence { metadata_lsn: Lsn(1 << 20), superblock: None };
-    let facts = BootFacts { open: vec![(s, Epoch(1))], named: vec![] };
+    let facts = BootFacts { open: vec![(s, Epoch(1))], named: vec![], ..BootFacts::default() };
     let (mut node, _) = Node::<LimboKnows>::boot(Default::default(), limits, facts.clone(), &evidence);
     assert_eq!(node.read(s, 0, 1).status, ReadStatus::NoSuchEntry);
 

@@ -75,7 +75,12 @@ impl Journal {
         let verdict = restored.verdict.clone();
         let loss = matches!(verdict, Verdict::Loss { .. });
         let named = self.acked.keys().copied().collect();
-        let mut state = BookieState::<AllRules>::boot(IDS, self.limits, restored, BootFacts { open: vec![], named });
+        let mut state = BookieState::<AllRules>::boot(
+            IDS,
+            self.limits,
+            restored,
+            BootFacts { open: vec![], named, ..BootFacts::default() },
+        );
         for (segment, written) in &self.written {
             let acked = self.acked.get(segment).copied().unwrap_or(0);
             let mut held_all = true;
@@ -399,7 +404,7 @@ fn a_loss_is_found_once_and_limbo_stays() {
     let (file, bytes) = journal.disk.files.iter().rev().find(|(_, bytes)| !bytes.is_empty()).expect("the last");
     let epilogue = bytes.len() - 4096;
     let disk = flipped(&journal.disk, *file, epilogue - 4096 + 60, 1);
-    let facts = BootFacts { open: vec![], named: journal.acked.keys().copied().collect() };
+    let facts = BootFacts { open: vec![], named: journal.acked.keys().copied().collect(), ..BootFacts::default() };
     let (node, restored) = Node::<AllRules>::boot(disk, journal.limits, facts, &journal.evidence);
     assert_eq!(restored.verdict, Verdict::Loss { damaged: vec![], unknown: true });
     let (node, restored) = Node::<AllRules>::boot(node.disk, journal.limits, BootFacts::default(), &journal.evidence);

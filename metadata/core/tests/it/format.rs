@@ -161,7 +161,7 @@ fn results_and_answers_round_trip() {
         Query::Topic(TopicQuery { name: "t".to_owned(), id: None }),
         Query::Topic(TopicQuery { name: String::new(), id: Some(topic_id(1)) }),
         Query::BookieGc(GcQuery { instance, segments: vec![SegmentId::new(1, 1), SegmentId::new(1, 99)] }),
-        Query::OpenSegmentsOf(InstanceQuery { instance }),
+        Query::OpenSegmentsOf(InstanceQuery { instance, epochs_from: PartitionId(0) }),
         Query::BookieByName(BookieQuery { name: "b1".to_owned() }),
         Query::GatewayByName(GatewayQuery { name: "g1".to_owned() }),
         Query::Session(SessionQuery { session: w.session(1) }),

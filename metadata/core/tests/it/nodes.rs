@@ -121,7 +121,9 @@ fn a_bookie_reads_what_it_must_fence_at_boot() {
     let mut w = World::new(3, 1, 2);
     let epoch = w.assign(1);
     w.open();
-    let ask = |w: &World, n| match w.state.answer(&Query::OpenSegmentsOf(InstanceQuery { instance: instance(n) })) {
+    let query =
+        |n| Query::OpenSegmentsOf(InstanceQuery { instance: instance(n), epochs_from: esker_types::PartitionId(0) });
+    let ask = |w: &World, n| match w.state.answer(&query(n)) {
         Answer::OpenSegmentsOf(answer) => answer.open,
         other => panic!("{other:?}"),
     };
