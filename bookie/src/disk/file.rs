@@ -2,10 +2,11 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FallocateFlags, OFlags};
+use rustix::fs::{Advice, FallocateFlags, OFlags};
 use rustix::io::Errno;
 
 use super::aligned::PAGE;
@@ -119,6 +120,11 @@ impl DiskFile {
         // The allocator may have given more room than was asked for.
         bytes.truncate(len);
         Ok(bytes)
+    }
+
+    /// Starts loading a range into the page cache. A failure only makes the reads that follow slower.
+    pub fn prefetch(&self, position: u64, len: u64) {
+        let _ = rustix::fs::fadvise(&self.file, position, NonZeroU64::new(len), Advice::WillNeed);
     }
 
     /// Makes the contents and the length durable.

@@ -3,16 +3,17 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use esker_bookie_core::journal::files::{Footer, FooterAt, Run};
 use esker_bookie_core::journal::scan::read_footer;
-use esker_bookie_core::journal::storage::{ReadAt, ReadFault};
+use esker_bookie_core::journal::storage::{EXTENT_BYTES, EXTENT_OVERLAP, ReadAt, ReadFault};
 use esker_bookie_core::journal::{FileId, JournalIds};
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 
+use super::demand::{Demand, OPERATION_BYTES};
 use super::recent::Recent;
 use super::{AlignedBuf, DiskFile, Fault, OpenMode, PAGE};
 use crate::reminder::Reminder;
@@ -50,6 +51,7 @@ struct Inner {
     open: Mutex<Recent<Arc<DiskFile>>>,
     footers: Mutex<Recent<Arc<Footer>>>,
     withheld: Mutex<Reminder>,
+    demand: Mutex<Demand>,
 }
 
 impl JournalFiles {
@@ -65,7 +67,8 @@ impl JournalFiles {
 
     fn new(dir: &Path, mode: OpenMode, direct: bool, index_bytes: usize, open_max: usize) -> Self {
         let (open, footers) = (Mutex::new(Recent::new(open_max)), Mutex::new(Recent::new(index_bytes)));
-        Self { inner: Arc::new(Inner { dir: dir.to_owned(), mode, direct, open, footers, withheld: Mutex::default() }) }
+        let (withheld, demand) = Default::default();
+        Self { inner: Arc::new(Inner { dir: dir.to_owned(), mode, direct, open, footers, withheld, demand }) }
     }
 
     pub fn path(&self, file: FileId) -> PathBuf {
@@ -167,6 +170,26 @@ impl ReadAt for JournalFiles {
         let bytes = footer.segments.values().map(|runs| runs.len() * size_of::<Run>() + 64).sum();
         self.inner.footers.lock().keep(file, footer.clone(), bytes);
         Some(footer)
+    }
+
+    fn will_read(&self, file: FileId, offset: u64, reads: usize) {
+        if self.inner.mode == OpenMode::Read {
+            self.inner.demand.lock().count(Instant::now(), file, offset, reads);
+        }
+    }
+
+    fn before_reading(&self, file: FileId, offset: u64) {
+        let Some(load) = self.inner.demand.lock().load(file, offset) else { return };
+        // The read that follows reports an error.
+        let Ok(open) = self.open(file) else { return };
+        // Other readers wait until the requests are submitted: their small reads would split them.
+        load.call_once(|| {
+            // A call loads no more than the device's largest request, and skips what is loaded.
+            let len = EXTENT_BYTES + EXTENT_OVERLAP;
+            for step in [4 * OPERATION_BYTES, OPERATION_BYTES] {
+                (0..len).step_by(step as usize).for_each(|skipped| open.prefetch(offset + skipped, len - skipped));
+            }
+        });
     }
 }
 

@@ -2,6 +2,7 @@
 //! with fsync at every step, and the hooks by which tests make a disk fail.
 
 mod aligned;
+mod demand;
 pub mod dir;
 mod fault;
 mod file;

@@ -8,7 +8,7 @@ use esker_types::{EntryId, SegmentId, checksum};
 use super::Damage;
 use crate::journal::block::BlockHead;
 use crate::journal::files::{FooterAt, Run};
-use crate::journal::storage::ReadAt;
+use crate::journal::storage::{EXTENT_BYTES, EXTENT_OVERLAP, ReadAt};
 use crate::journal::{FileId, JournalIds};
 use crate::wire::{ReadResponse, ReadStatus};
 
@@ -24,6 +24,8 @@ pub struct Fetch {
     pub(super) durable: u64,
     pub(super) lac: u64,
     pub(super) steps: Vec<Step>,
+    /// The file that is being written, and how many of its bytes are durable.
+    pub(super) growing: (FileId, u64),
 }
 
 /// Entries up to `to` (exclusive), from where the step before ended.
@@ -40,6 +42,23 @@ pub(super) enum StepPlace {
     Footer(FooterAt),
 }
 
+/// Entries up to `to` (exclusive) in one block.
+struct Part {
+    file: FileId,
+    run: Run,
+    to: EntryId,
+}
+
+impl Part {
+    fn extent(&self) -> (FileId, u64) {
+        (self.file, self.run.offset / EXTENT_BYTES * EXTENT_BYTES)
+    }
+}
+
+fn is_small(run: &Run) -> bool {
+    (run.bytes as usize) < WHOLE_BYTES
+}
+
 /// A READ's answer, and what went wrong on the way.
 #[derive(Clone, Debug)]
 pub struct Fetched {
@@ -53,14 +72,19 @@ impl Fetch {
     /// Reads and verifies. Every entry that is returned matches the CRC in its block's head.
     pub fn run<S: ReadAt + ?Sized>(&self, storage: &S) -> Fetched {
         let mut out = Collect { next: self.from, bytes: 0, entries: Vec::new(), damage: None };
-        for step in &self.steps {
-            let whole = match step.place {
-                StepPlace::Run(run) => self.block(storage, step, run, &mut out),
-                StepPlace::Footer(at) => self.footer(storage, step, at, &mut out),
-            };
-            if !whole || out.bytes >= self.max_bytes {
-                break;
+        let (parts, unlisted) = self.locate(storage);
+        let extents = || parts.chunk_by(|a, b| a.extent() == b.extent()).map(|parts| (self.hint(parts), parts));
+        for (file, offset, reads) in extents().filter_map(|(hint, _)| hint) {
+            storage.will_read(file, offset, reads);
+        }
+        let is_whole = extents().all(|(hint, parts)| {
+            if let Some((file, offset, _)) = hint {
+                storage.before_reading(file, offset);
             }
+            parts.iter().all(|part| self.block(storage, part, &mut out))
+        });
+        if is_whole {
+            out.damage = unlisted;
         }
         let status = match (out.entries.is_empty(), &out.damage) {
             (false, _) => ReadStatus::Data,
@@ -79,31 +103,64 @@ impl Fetch {
         Fetched { response, damage: out.damage }
     }
 
-    fn footer<S: ReadAt + ?Sized>(&self, storage: &S, step: &Step, at: FooterAt, out: &mut Collect) -> bool {
-        let footer = storage.footer(self.ids, step.file, at);
-        let runs = footer.as_ref().and_then(|footer| footer.segments.get(&self.segment));
-        while out.next < step.to && (out.entries.is_empty() || out.bytes < self.max_bytes) {
-            // The last one wins, as in the scan: it was written later.
-            let run = runs.and_then(|runs| runs.iter().rev().find(|run| run.contains(out.next)));
-            let Some(run) = run else {
-                out.damage = Some(Damage { segment: self.segment, entry: out.next, file: step.file });
-                return false;
+    /// The blocks to read, in order. The damage is the entry after them, if its file's footer does not list it.
+    fn locate<S: ReadAt + ?Sized>(&self, storage: &S) -> (Vec<Part>, Option<Damage>) {
+        let mut parts: Vec<Part> = Vec::new();
+        let (mut next, mut bytes, mut spread) = (self.from, 0, 0);
+        for step in &self.steps {
+            let runs = match step.place {
+                StepPlace::Run(run) => vec![run],
+                StepPlace::Footer(at) => self.listed(storage, step.file, at, next..step.to),
             };
-            let to = step.to.min(run.end());
-            let part = Step { file: step.file, to, place: StepPlace::Run(*run) };
-            if !self.block(storage, &part, *run, out) {
-                return false;
+            let is_ordered = runs.is_sorted_by(|a, b| a.end() <= b.first);
+            while next < step.to {
+                let run = match is_ordered {
+                    true => runs.get(runs.partition_point(|run| run.end() <= next)).filter(|run| run.contains(next)),
+                    // The last one wins, as in the scan: it was written later.
+                    false => runs.iter().rev().find(|run| run.contains(next)),
+                };
+                let Some(&run) = run else {
+                    return (parts, Some(Damage { segment: self.segment, entry: next, file: step.file }));
+                };
+                if let Some(last) = parts.last().filter(|last| last.file == step.file && is_small(&run)) {
+                    spread += run.offset.abs_diff(last.run.offset).min(EXTENT_BYTES);
+                }
+                // The index does not say how many bytes of a run precede `next`.
+                bytes += if run.first == next { u64::from(run.bytes) } else { 0 };
+                next = step.to.min(run.end());
+                parts.push(Part { file: step.file, run, to: next });
+                if bytes >= self.max_bytes || spread >= SPREAD_MAX {
+                    return (parts, None);
+                }
             }
         }
-        out.next >= step.to
+        (parts, None)
     }
 
-    /// Takes entries [out.next, step.to) from one block. False if it stopped early.
-    fn block<S: ReadAt + ?Sized>(&self, storage: &S, step: &Step, run: Run, out: &mut Collect) -> bool {
-        let mut block = Block::open(storage, step.file, run);
-        let head = BlockHead::decode(&block.bytes, self.ids, step.file, run.offset).ok();
-        let placed = head.map(|head| head.placed(self.segment, out.next..step.to)).unwrap_or_default();
-        while out.next < step.to {
+    /// The runs in a file's footer that hold any of `entries`.
+    fn listed<S: ReadAt + ?Sized>(&self, storage: &S, file: FileId, at: FooterAt, entries: Range<EntryId>) -> Vec<Run> {
+        let footer = storage.footer(self.ids, file, at);
+        let runs = footer.as_ref().and_then(|footer| footer.segments.get(&self.segment));
+        runs.into_iter().flatten().filter(|run| run.first < entries.end && run.end() > entries.start).copied().collect()
+    }
+
+    /// The extent in which `parts` begin, and how many of them are small. None if there are none, or it is still written.
+    fn hint(&self, parts: &[Part]) -> Option<(FileId, u64, usize)> {
+        let (file, offset) = parts.first()?.extent();
+        let small = parts.iter().filter(|part| is_small(&part.run)).count();
+        let is_complete = file != self.growing.0 || offset + EXTENT_BYTES + EXTENT_OVERLAP <= self.growing.1;
+        (small > 0 && is_complete).then_some((file, offset, small))
+    }
+
+    /// Takes entries [out.next, part.to) from one block. False if it stopped early.
+    fn block<S: ReadAt + ?Sized>(&self, storage: &S, part: &Part, out: &mut Collect) -> bool {
+        if !out.entries.is_empty() && out.bytes >= self.max_bytes {
+            return false;
+        }
+        let mut block = Block::open(storage, part.file, part.run);
+        let head = BlockHead::decode(&block.bytes, self.ids, part.file, part.run.offset).ok();
+        let placed = head.map(|head| head.placed(self.segment, out.next..part.to)).unwrap_or_default();
+        while out.next < part.to {
             if !out.entries.is_empty() && out.bytes >= self.max_bytes {
                 return false;
             }
@@ -114,7 +171,7 @@ impl Fetch {
                 Some(bytes).filter(|bytes| checksum::crc32c(bytes) == wanted.crc)
             });
             let Some(bytes) = entry else {
-                out.damage = Some(Damage { segment: self.segment, entry: out.next, file: step.file });
+                out.damage = Some(Damage { segment: self.segment, entry: out.next, file: part.file });
                 return false;
             };
             out.bytes += bytes.len() as u64;
@@ -179,6 +236,8 @@ fn span<'a>(mut wanted: impl Iterator<Item = &'a Range<usize>>, most: u64) -> Ra
     span
 }
 
+/// A response ends when its small blocks are spread over this much of the journal, so that it is in time on a slow volume.
+const SPREAD_MAX: u64 = 32 << 20;
 /// Blocks up to this are read whole: a second call costs more than the bytes.
 const WHOLE_BYTES: usize = 128 << 10;
 /// First read of a head: a page holds 99 items.

@@ -1,11 +1,11 @@
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use bytes::Bytes;
 use esker_types::{AllRules, Entry, EntryHeader, SegmentId, checksum};
 use proptest::prelude::*;
 
 use super::*;
-use crate::journal::storage::{ReadAt, ReadFault};
+use crate::journal::storage::{EXTENT_BYTES, ReadAt, ReadFault};
 use crate::testing::{CONN, IDS, MemDisk, Node, add, entry_bytes, seg};
 use crate::wire::{Add, Read, ReadStatus};
 
@@ -86,6 +86,45 @@ fn bytes_that_do_not_verify_are_damage_of_that_entry_alone() {
     assert_eq!(fetch(&node, one, 1, u32::MAX).1, ReadStatus::Damaged);
     assert_eq!(fetch(&node, one, 2, u32::MAX).0, [sized(one, 2, 10_000)]);
     assert_eq!(fetch(&node, other, 0, u32::MAX).0.len(), 30);
+}
+
+/// Records the hints, in order.
+struct Hinted<'a>(&'a MemDisk, RefCell<Vec<(u64, usize)>>);
+
+impl ReadAt for Hinted<'_> {
+    fn files(&self) -> Vec<(FileId, u64)> {
+        self.0.files()
+    }
+
+    fn read_at(&self, file: FileId, offset: u64, len: usize) -> Result<Bytes, ReadFault> {
+        self.0.read_at(file, offset, len)
+    }
+
+    fn will_read(&self, _: FileId, offset: u64, reads: usize) {
+        self.1.borrow_mut().push((offset, reads));
+    }
+}
+
+#[test]
+fn small_reads_are_announced_by_extent_and_a_response_covers_a_bounded_range() {
+    let (mut node, one, other) = (node(), seg(1, 1), seg(2, 1));
+    // Blocks of 512 KiB with one small entry each, after the header block: four begin in each extent.
+    let large = sized(other, 0, 510 << 10);
+    for entry in 0..70 {
+        give(&mut node, one, entry, sized(one, entry, 100));
+        give(&mut node, other, entry, large.clone());
+        node.pump();
+    }
+    let read = |segment, from| {
+        let read = Read { instance: IDS.instance, segment, from, to: u64::MAX, max_bytes: 1 << 20 };
+        let ReadPlan::Fetch(fetch) = node.state.plan_read(&read) else { panic!("it is in a file") };
+        let hinted = Hinted(&node.disk, RefCell::default());
+        (fetch.run(&hinted).response.next, hinted.1.take())
+    };
+    let (next, hints) = read(one, 0);
+    assert_eq!((next, &hints[..2]), (65, &[(0, 4), (EXTENT_BYTES, 4)][..]));
+    assert_eq!(read(one, 65), (70, vec![(16 * EXTENT_BYTES, 3)]), "the last extent is still being written");
+    assert_eq!(read(other, 0), (3, vec![]), "large reads need no hint");
 }
 
 proptest! {

@@ -58,7 +58,8 @@ impl<R: Rules> BookieState<R> {
             return answer(if damaged { ReadStatus::Damaged } else { unknown });
         }
         let (ids, segment, from) = (self.ids, read.segment, read.from);
-        ReadPlan::Fetch(Fetch { ids, segment, from, max_bytes, missing, durable, lac, steps })
+        let growing = (self.writer.file(), self.writer.durable().0.saturating_sub(self.writer.base().0));
+        ReadPlan::Fetch(Fetch { ids, segment, from, max_bytes, missing, durable, lac, steps, growing })
     }
 
     fn step(&self, place: Place, to: EntryId) -> Option<Step> {

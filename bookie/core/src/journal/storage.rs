@@ -8,6 +8,11 @@ use super::files::{Footer, FooterAt};
 use super::scan::read_footer;
 use super::{FileId, JournalIds};
 
+/// The unit, and the alignment, in which small reads of a file are merged.
+pub const EXTENT_BYTES: u64 = 2 << 20;
+/// Read along with an extent, for the small block that begins in it and ends in the next.
+pub const EXTENT_OVERLAP: u64 = 128 << 10;
+
 /// A range could not be read: an IO error, or the file is gone or shorter. Treated like bytes that do not verify.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("can't read {len} bytes at {offset} of {file}: {reason}")]
@@ -31,6 +36,12 @@ pub trait ReadAt {
     fn footer(&self, ids: JournalIds, file: FileId, at: FooterAt) -> Option<Arc<Footer>> {
         read_footer(self, ids, file, at).map(Arc::new)
     }
+
+    /// A hint: `reads` small reads follow in the [`EXTENT_BYTES`] from `offset`. Those bytes are not written any more.
+    fn will_read(&self, _file: FileId, _offset: u64, _reads: usize) {}
+
+    /// A hint: the reads that [`ReadAt::will_read`] announced begin now.
+    fn before_reading(&self, _file: FileId, _offset: u64) {}
 }
 
 impl<S: ReadAt + ?Sized> ReadAt for &S {
@@ -44,6 +55,14 @@ impl<S: ReadAt + ?Sized> ReadAt for &S {
 
     fn footer(&self, ids: JournalIds, file: FileId, at: FooterAt) -> Option<Arc<Footer>> {
         (**self).footer(ids, file, at)
+    }
+
+    fn will_read(&self, file: FileId, offset: u64, reads: usize) {
+        (**self).will_read(file, offset, reads);
+    }
+
+    fn before_reading(&self, file: FileId, offset: u64) {
+        (**self).before_reading(file, offset);
     }
 }
 
