@@ -50,6 +50,9 @@ pub struct JournalConfig {
     /// Maximum bytes per group commit (fsync). Larger groups raise throughput, and add latency only when the disk is
     /// saturated.
     pub group_bytes: ByteCount,
+    /// Maximum time that a group commit below 20 KiB waits for more entries. It applies only above 2,000 entries per second
+    /// for 32 partitions or more, and not if the producers wait for each ack. It saves disk operations. 0: never wait.
+    pub group_wait: Interval,
     /// Maximum bytes queued for the journal. At the limit, the bookie stops reading from gateways. It must hold several
     /// group commits.
     pub queue_bytes: ByteCount,
@@ -127,6 +130,7 @@ impl Default for JournalConfig {
         Self {
             file_bytes: ByteCount::mib(256),
             group_bytes: ByteCount::mib(4),
+            group_wait: Interval(Duration::from_millis(4)),
             queue_bytes: ByteCount::mib(32),
             prepare_bytes: ByteCount::mib(32),
             direct_io: true,
@@ -220,6 +224,9 @@ impl JournalConfig {
             return Err(format!(
                 "journal.group-bytes is {group_bytes}: must be 64KiB to a quarter of journal.file-bytes ({file_bytes})"
             ));
+        }
+        if self.group_wait.0 > Duration::from_millis(100) {
+            return Err(format!("journal.group-wait is {}: must be at most 100ms", self.group_wait));
         }
         if queue_bytes < group_bytes || queue_bytes > ByteCount::gib(4) {
             return Err(format!(

@@ -109,6 +109,7 @@ pub fn config(dir: &Path) -> JournalConfig {
         queue_bytes: 1 << 20,
         direct: true,
         idle_epilogue: Duration::from_millis(1),
+        group_wait: Duration::from_millis(4),
         reads_max: 4,
         index_cache: 1 << 20,
     }

@@ -17,6 +17,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::timeout;
 
+use super::group_wait::GroupWait;
 use super::output::Output;
 use super::queue::{Queue, Room, Stopped};
 use super::superblock::SuperblockFile;
@@ -45,6 +46,7 @@ pub struct JournalConfig {
     pub queue_bytes: u64,
     pub direct: bool,
     pub idle_epilogue: Duration,
+    pub group_wait: Duration,
     /// Reads from disk under way at once.
     pub reads_max: usize,
     /// Bytes of footers kept in memory.
@@ -163,6 +165,7 @@ impl Journal {
             output: Output::new(space.clone(), hooks, metrics, config.group_bytes),
             group_bytes: config.group_bytes,
             idle_epilogue: config.idle_epilogue,
+            group_wait: GroupWait::new(config.group_wait, Instant::now()),
             ops: Vec::new(),
             blocks: Vec::new(),
             carry: None,
@@ -170,6 +173,7 @@ impl Journal {
             fences: BTreeMap::new(),
             next_ticket: 1,
             held: 0,
+            has_queued: false,
         };
         let thread = std::thread::Builder::new().name("esker-journal".to_owned()).spawn(move || worker.run())?;
         Ok(Self { shared, space, thread: Arc::new(Mutex::new(Some(thread))) })
@@ -209,9 +213,9 @@ impl Journal {
     /// Queues an entry; its outcome comes to the connection's sink. Waits while the queue is full: the caller must read
     /// nothing more from its connection meanwhile. `add` has been verified.
     pub async fn add(&self, conn: ConnId, add: Add) -> Result<(), Stopped> {
-        let came = Instant::now();
-        let room = self.shared.queue.room(add.bytes.len() + OP_BYTES).await?;
-        self.shared.queue.push(Op::Add { conn, add, room, came })
+        let (came, bytes) = (Instant::now(), add.bytes.len());
+        let room = self.shared.queue.room(bytes + OP_BYTES).await?;
+        self.shared.queue.push_entry(Op::Add { conn, add, room, came }, bytes)
     }
 
     /// R4: decided in the order of the queue, answered when durable.

@@ -6,6 +6,7 @@
 //! reads ------------ plan --------- state
 //! ```
 
+mod group_wait;
 mod handle;
 pub(crate) mod output;
 mod queue;

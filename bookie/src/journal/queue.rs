@@ -4,7 +4,7 @@
 //! its connection. Fences and upkeep need no room, so a full queue can't hold up a failover; their number is bounded
 //! by the connections that bring them. The order of [`Queue::push`] is the order of all decisions.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::Semaphore;
@@ -33,6 +33,10 @@ struct Inner<T> {
     ops: Vec<T>,
     /// The thread sleeps: wake it. Otherwise it will look by itself, and no system call is spent.
     sleeping: bool,
+    /// Of the entries in `ops`; the maximum if there is any other operation.
+    bytes: usize,
+    /// The sleeping thread is woken only from this many `bytes` on.
+    wake_bytes: usize,
     closed: bool,
 }
 
@@ -50,7 +54,7 @@ impl<T> Queue<T> {
     pub fn new(bytes_max: u64, metrics: Metrics) -> Self {
         let room_max = u32::try_from(bytes_max).unwrap_or(u32::MAX).min(Semaphore::MAX_PERMITS as u32);
         Self {
-            inner: Mutex::new(Inner { ops: Vec::new(), sleeping: false, closed: false }),
+            inner: Mutex::new(Inner { ops: Vec::new(), sleeping: false, bytes: 0, wake_bytes: 0, closed: false }),
             wake: Condvar::new(),
             room: Semaphore::new(room_max as usize),
             room_max,
@@ -80,14 +84,15 @@ impl<T> Queue<T> {
         u64::from(self.room_max).saturating_sub(self.room.available_permits() as u64)
     }
 
-    /// Puts operations at the end of the queue, together.
-    pub fn push_all(&self, ops: impl IntoIterator<Item = T>) -> Result<(), Stopped> {
+    /// Appends an entry of `bytes`, which may wait for others: see [`Queue::gather`].
+    pub fn push_entry(&self, op: T, bytes: usize) -> Result<(), Stopped> {
         let mut inner = self.inner.lock();
         if inner.closed {
             return Err(Stopped);
         }
-        inner.ops.extend(ops);
-        let wake = inner.sleeping && !inner.ops.is_empty();
+        inner.ops.push(op);
+        inner.bytes = inner.bytes.saturating_add(bytes);
+        let wake = inner.sleeping && inner.bytes >= inner.wake_bytes;
         inner.sleeping &= !wake;
         drop(inner);
         if wake {
@@ -96,8 +101,21 @@ impl<T> Queue<T> {
         Ok(())
     }
 
+    /// Appends an operation that does not wait.
     pub fn push(&self, op: T) -> Result<(), Stopped> {
-        self.push_all([op])
+        self.push_entry(op, usize::MAX)
+    }
+
+    /// Sleeps until entries of `bytes` or any other operation are queued, or the queue is closed. Entries below that cost
+    /// no wake-up. False: `deadline` came first. Called by the journal's thread alone.
+    pub fn gather(&self, bytes: usize, deadline: Instant) -> bool {
+        let mut inner = self.inner.lock();
+        if inner.bytes < bytes {
+            (inner.sleeping, inner.wake_bytes) = (true, bytes);
+            self.wake.wait_while_until(&mut inner, |inner| inner.sleeping && !inner.closed, deadline);
+            (inner.sleeping, inner.wake_bytes) = (false, 0);
+        }
+        inner.bytes >= bytes || inner.closed
     }
 
     /// Moves all that is queued into `into`, which must be empty; waits up to `patience` (none: for ever) when
@@ -115,6 +133,7 @@ impl<T> Queue<T> {
             inner.sleeping = false;
         }
         std::mem::swap(&mut inner.ops, into);
+        inner.bytes = 0;
         match (into.is_empty(), inner.closed) {
             (false, _) => Taken::Work,
             (true, true) => Taken::Closed,
@@ -165,6 +184,27 @@ mod tests {
         assert_eq!(ops, [3]);
         ops.clear();
         assert_eq!(queue.take(&mut ops, Some(Duration::ZERO)), Taken::Idle);
+    }
+
+    #[test]
+    fn gathering_ends_with_enough_bytes_another_operation_or_the_close() {
+        let ends: [fn(&Queue<u32>); 3] =
+            [|queue| queue.push_entry(2, 40).unwrap(), |queue| queue.push(2).unwrap(), Queue::close];
+        for end in ends {
+            let queue = queue(1000);
+            queue.push_entry(1, 60).unwrap();
+            assert!(!queue.gather(100, Instant::now()));
+            std::thread::scope(|scope| {
+                let gathering = scope.spawn(|| queue.gather(100, Instant::now() + Duration::from_secs(3600)));
+                while !queue.inner.lock().sleeping {
+                    std::thread::yield_now();
+                }
+                queue.push_entry(3, 1).unwrap();
+                assert!(queue.inner.lock().sleeping, "a small entry wakes nobody");
+                end(&queue);
+                assert!(gathering.join().unwrap());
+            });
+        }
     }
 
     #[tokio::test]

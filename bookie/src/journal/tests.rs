@@ -203,3 +203,29 @@ async fn many_connections_at_once() {
     let bench = Bench::open(dir.path()).await;
     assert_eq!(bench.read_all(SegmentId::new(100, 1)).await.len(), 100);
 }
+
+/// Traffic for which small groups wait, unless the machine is too slow to send it.
+#[tokio::test]
+async fn frequent_small_entries_of_many_partitions_are_all_acknowledged() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut bench = Bench::open(dir.path()).await;
+    let (partitions, entries) = (64, 40);
+    let mut ticks = tokio::time::interval(std::time::Duration::from_millis(1));
+    for number in 0..partitions * entries {
+        if number % 4 == 0 {
+            ticks.tick().await;
+        }
+        bench.add(add(SegmentId::new(number % partitions, 1), number / partitions, 1000, 1)).await;
+    }
+    let mut complete = 0;
+    while complete < partitions {
+        let status = bench.answers.recv().await.unwrap();
+        assert_eq!(status.kind, AddStatusKind::Ok);
+        complete += u64::from(status.next == entries);
+    }
+    let written = bench.journal.look(|state| state.durable_lsn().0);
+    println!("{} bytes of journal for each entry of 1,084", written / (partitions * entries));
+    bench.journal.kill().await;
+    let bench = Bench::open(dir.path()).await;
+    assert_eq!(bench.read_all(SegmentId::new(partitions - 1, 1)).await.len() as u64, entries);
+}

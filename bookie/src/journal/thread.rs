@@ -1,7 +1,7 @@
 //! The journal's thread: takes what is queued, lets the state decide, writes one group, acknowledges, again.
 //!
-//! The group is whatever came while the last one was written: one entry when idle, megabytes under load. There is no
-//! timer in the way of an entry.
+//! The group is whatever came while the last one was written: one entry when idle, megabytes under load. Only
+//! [`GroupWait`] can delay an entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use esker_bookie_core::journal::block::BlockWrite;
 use esker_bookie_core::wire::FenceResponse;
 use tokio::sync::oneshot;
 
+use super::group_wait::{GROUP_BYTES_ENOUGH, GroupWait};
 use super::handle::{Op, Shared};
 use super::output::Output;
 use super::queue::{Room, Taken};
@@ -26,6 +27,7 @@ pub(super) struct Worker {
     pub output: Output,
     pub group_bytes: usize,
     pub idle_epilogue: Duration,
+    pub group_wait: GroupWait,
     pub ops: Vec<Op>,
     pub blocks: Vec<BlockWrite>,
     /// A block that could not join the last write.
@@ -35,6 +37,8 @@ pub(super) struct Worker {
     pub next_ticket: u64,
     /// Room of operations that are decided and not durable yet.
     pub held: u64,
+    /// After the last write, the state had records that are not durable.
+    pub has_queued: bool,
 }
 
 /// The thread is at its end, for this reason.
@@ -76,7 +80,11 @@ impl Worker {
         // Nothing was written in the last round and the closing block is out: sleep until something comes.
         let mut quiet = false;
         let mut more = false;
+        let mut deadline = None;
         loop {
+            // Records that are decided already do not wait.
+            let waited = deadline.take().filter(|_| self.carry.is_none() && !self.has_queued);
+            let is_filled = waited.map(|deadline| self.shared.queue.gather(GROUP_BYTES_ENOUGH, deadline));
             let patience = if more { Some(Duration::ZERO) } else { Some(self.idle_epilogue).filter(|_| !quiet) };
             let mut closing = false;
             match self.shared.queue.take(&mut self.ops, patience) {
@@ -94,12 +102,18 @@ impl Worker {
             if self.shared.killed.load(Ordering::Acquire) {
                 return End::Stopped;
             }
+            match is_filled {
+                Some(true) => self.group_wait.on_filled(),
+                Some(false) => self.on_waited(),
+                None => {}
+            }
             self.decide();
             if let Err(reason) = self.act() {
                 return End::Failed(reason);
             }
             more = !self.blocks.is_empty();
             if more {
+                deadline = self.group_wait.on_write(Instant::now());
                 match self.output.write(&self.blocks) {
                     Ok(()) => {}
                     // Closed on a full disk: nobody was promised these entries.
@@ -122,9 +136,17 @@ impl Worker {
         }
     }
 
+    /// Reports when the entries arrived that were gathered until the deadline.
+    fn on_waited(&mut self) {
+        let came = |op: &Op| if let Op::Add { came, .. } = op { Some(*came) } else { None };
+        if let (Some(first), Some(last)) = (self.ops.first().and_then(came), self.ops.last().and_then(came)) {
+            self.group_wait.on_waited(first, last, Instant::now());
+        }
+    }
+
     /// Decides about all that was taken and gathers the next write.
     fn decide(&mut self) {
-        let Self { ops, fences, next_ticket, held, output, .. } = self;
+        let Self { ops, fences, next_ticket, held, output, group_wait, .. } = self;
         let shared = self.shared.clone();
         let now = Instant::now();
         let mut state = shared.state.lock();
@@ -133,6 +155,7 @@ impl Worker {
                 Op::Add { conn, add, room, came } => {
                     shared.metrics.entry_waited(now.duration_since(came));
                     *held += u64::from(room.0);
+                    group_wait.on_entry(add.segment.partition);
                     state.on_add(conn, add);
                 }
                 Op::Fence { request, reply } => {
@@ -176,6 +199,8 @@ impl Worker {
         }
         self.actions.extend(std::iter::from_fn(|| state.poll()));
         let pending = state.pending_bytes() as u64;
+        let (queued, durable) = state.seqs();
+        self.has_queued = queued > durable;
         drop(state);
         self.shared.metrics.entries_durable(entries, bytes);
         self.release(pending);

@@ -167,6 +167,7 @@ pub(super) async fn open_journal(
         queue_bytes: config.journal.queue_bytes.0,
         direct: config.journal.direct_io,
         idle_epilogue: config.journal.idle_epilogue.0,
+        group_wait: config.journal.group_wait.0,
         reads_max: config.read.concurrency as usize,
         index_cache: config.read.index_cache.as_usize(),
     };

@@ -21,6 +21,8 @@ pub(super) struct FilePlace {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
     files: BTreeMap<u64, FilePlace>,
+    /// After the last entry held. With it, an append does not search the files.
+    end: EntryId,
 }
 
 /// Answer to "where is this entry?".
@@ -66,6 +68,7 @@ impl Index {
     /// `exact`: the file has no footer, so the run itself must be remembered.
     pub fn add(&mut self, run: Run, exact: bool) {
         self.files.entry(run.file).or_default().add(run, exact);
+        self.end = self.end.max(run.end());
     }
 
     /// The newest place of an entry, and where the entries behind it must be asked for again (exclusive): a repaired
@@ -83,7 +86,9 @@ impl Index {
 
     /// First entry from `from` on that is not held.
     pub fn contiguous_from(&self, mut from: EntryId) -> EntryId {
-        while let Some((_, to)) = self.files.values().find_map(|place| place.range_of(from)) {
+        while from < self.end
+            && let Some((_, to)) = self.files.values().find_map(|place| place.range_of(from))
+        {
             from = to;
         }
         from
@@ -91,7 +96,7 @@ impl Index {
 
     /// Behind the last entry held, 0 if there is none.
     pub fn end(&self) -> EntryId {
-        self.files.values().filter_map(|place| place.ranges.last()).map(|(_, to)| *to).max().unwrap_or(0)
+        self.end
     }
 
     pub fn holds_in(&self, file: u64) -> Option<u64> {
@@ -130,6 +135,7 @@ impl Index {
     /// The entries in the file do not count any more: they are held in another one, or dropped.
     pub fn forget(&mut self, file: u64) {
         self.files.remove(&file);
+        self.end = self.files.values().filter_map(|place| place.ranges.last()).map(|(_, to)| *to).max().unwrap_or(0);
     }
 }
 
