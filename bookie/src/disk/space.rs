@@ -126,20 +126,10 @@ impl Filling {
 }
 
 impl State {
-    /// Up to where the next file should hold zeros: it is whole when the current one is full. Hundreds of megabytes at
-    /// once would keep the disk from the journal's own writes, again and again.
-    fn pace(&self) -> u64 {
-        self.filling.first().map_or(0, |file| 2 * file.position.saturating_sub(file.end / 2))
-    }
-
     /// Bytes that files in use and the one asked for are short of.
     fn missing(&self, file_bytes: u64) -> u64 {
         let filling: u64 = self.filling.iter().map(|file| file.end.saturating_sub(file.prepared)).sum();
         filling + if self.wanted.is_some() { file_bytes } else { 0 }
-    }
-
-    fn next_lags(&self) -> bool {
-        self.failed.is_none() && self.filling.get(1).is_some_and(|next| next.prepared < self.pace().min(next.end))
     }
 }
 
@@ -197,7 +187,7 @@ impl Space {
             // Waking the thread costs a system call: once per step that it fills, not once per write.
             let lags = file.prepared < file.goal(shared.config.prepare_bytes);
             let ready = file.prepared >= end;
-            if lags || state.next_lags() {
+            if lags {
                 shared.work.notify_one();
             }
             if ready {

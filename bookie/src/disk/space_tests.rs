@@ -62,12 +62,14 @@ fn files_are_used_again() {
     let temp = tempfile::tempdir().unwrap();
     let (space, ready) = start(temp.path(), Quiet);
     let first = create(&space, &ready, 1);
-    space.ensure(id(1), 3 << 20, PAGE as u64).unwrap();
+    // A full file ends with a footer beyond its nominal size.
+    let full = (3 << 20) + PAGE as u64;
+    space.ensure(id(1), full, PAGE as u64).unwrap();
     let second = create(&space, &ready, 2);
     space.ensure(id(2), PAGE as u64, PAGE as u64).unwrap();
     space.retire(first.path().to_owned());
     let third = create(&space, &ready, 3);
-    assert_eq!(third.length().unwrap(), 3 << 20, "the retired file came back under a new name");
+    assert_eq!(third.length().unwrap(), full, "the retired file came back under a new name");
     assert!(!first.path().exists() && second.path().exists());
 }
 
@@ -120,17 +122,14 @@ fn a_file_that_can_not_be_made_costs_no_spare() {
 }
 
 #[test]
-fn the_next_file_fills_up_with_the_current_one() {
+fn the_next_file_gets_only_its_first_zeros() {
     let temp = tempfile::tempdir().unwrap();
     let (space, ready) = start(temp.path(), Quiet);
     create(&space, &ready, 1);
     let next = create(&space, &ready, 2);
-    space.ensure(id(1), 1 << 20, PAGE as u64).unwrap();
-    assert!(next.length().unwrap() <= 1 << 20, "nothing but what every file has ahead of its writer");
     space.ensure(id(1), 3 << 20, PAGE as u64).unwrap();
-    while next.length().unwrap() < 3 << 20 {
-        std::thread::yield_now();
-    }
+    drop(space);
+    assert_eq!(next.length().unwrap(), 1 << 20);
 }
 
 #[test]

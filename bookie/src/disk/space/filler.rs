@@ -96,7 +96,7 @@ impl Shared {
     fn next_job(&self, state: &mut State) -> Option<Job> {
         let hurry = state.hurry || *self.short.borrow();
         if state.failed.is_none() {
-            if let Some(job) = state.filling.iter().find_map(|file| self.fill_job(state, file, hurry, 0)) {
+            if let Some(job) = state.filling.iter().find_map(|file| self.fill_job(state, file, hurry)) {
                 return Some(job);
             }
             let reusable = state.spares.is_empty() && !state.retired.is_empty();
@@ -104,17 +104,13 @@ impl Shared {
                 return Some(Job::Create { id, spare: state.spares.pop_front() });
             }
         }
-        if let Some(path) = state.retired.pop_front() {
-            let keep_as = (state.spares.len() < SPARES_MAX).then(|| self.spare_path(state));
-            return Some(Job::Retire { path, keep_as });
-        }
-        let next = state.filling.get(1).filter(|_| state.next_lags())?;
-        self.fill_job(state, next, hurry, state.pace().next_multiple_of(STEP))
+        let path = state.retired.pop_front()?;
+        let keep_as = (state.spares.len() < SPARES_MAX).then(|| self.spare_path(state));
+        Some(Job::Retire { path, keep_as })
     }
 
-    /// `least`: up to where there must be room, however far the writer is.
-    fn fill_job(&self, state: &State, file: &Filling, hurry: bool, least: u64) -> Option<Job> {
-        let goal = if hurry { file.end } else { file.goal(self.config.prepare_bytes).max(least.min(file.end)) };
+    fn fill_job(&self, state: &State, file: &Filling, hurry: bool) -> Option<Job> {
+        let goal = if hurry { file.end } else { file.goal(self.config.prepare_bytes) };
         let (with, to) = match state.large {
             true => (With::Nothing, file.end.min(file.prepared + RESERVE_STEP)),
             false => (With::Zeros, goal.min(file.prepared + STEP)),
@@ -215,8 +211,9 @@ impl Shared {
     /// Keeps a whole file for reuse and removes any other.
     fn retire(&self, path: &Path, keep_as: Option<PathBuf>) {
         let work = || -> io::Result<Option<PathBuf>> {
-            let whole = std::fs::metadata(path)?.len() == self.config.file_bytes;
-            let kept = keep_as.filter(|_| whole);
+            // A full file is longer than `file_bytes` by its last group and its footer.
+            let (len, file_bytes) = (std::fs::metadata(path)?.len(), self.config.file_bytes);
+            let kept = keep_as.filter(|_| (file_bytes..file_bytes + file_bytes / 2).contains(&len));
             match &kept {
                 Some(spare) => std::fs::rename(path, spare)?,
                 None => std::fs::remove_file(path)?,
