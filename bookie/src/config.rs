@@ -93,12 +93,15 @@ pub struct ReadConfig {
 pub struct UpkeepConfig {
     /// Interval between checks for segments that can be dropped.
     pub gc_interval: Interval,
-    /// Maximum rate of each of garbage collection, repair and scrubbing, in bytes per second. Higher rates compete with
-    /// producers.
+    /// Maximum rate of each of garbage collection, sorting, repair and scrubbing, in bytes per second. Higher rates compete
+    /// with producers. Sorting pauses while the journal grows faster than this.
     #[schemars(extend("rank" = "operator"))]
     pub gc_bytes_per_second: ByteCount,
     /// A journal file is compacted and freed when at most this percentage of it is still live.
     pub gc_live_percent: u8,
+    /// Memory for sorting a closed journal file by segment, which makes reads of many small batches sequential. A partition
+    /// is read in runs of this size divided by the number of active partitions. 0: files are not sorted.
+    pub sort_bytes: ByteCount,
     /// Time in which the scrub reads and verifies all stored data once.
     pub scrub_interval: Interval,
     /// Interval between reports of the journal's durable position to the metadata. They reveal a disk that was rolled
@@ -157,6 +160,7 @@ impl Default for UpkeepConfig {
             gc_interval: Interval(Duration::from_secs(10)),
             gc_bytes_per_second: ByteCount::mib(32),
             gc_live_percent: 50,
+            sort_bytes: ByteCount::mib(64),
             scrub_interval: Interval(Duration::from_secs(7 * 24 * 3600)),
             report_interval: Interval(Duration::from_secs(5)),
             repair_interval: Interval(Duration::from_secs(5)),
@@ -198,6 +202,9 @@ impl Config {
             return Err(
                 "upkeep.gc-live-percent must be 0 to 90: above it, files are copied for almost no gain".to_owned()
             );
+        }
+        if self.upkeep.sort_bytes.0 != 0 && self.upkeep.sort_bytes < ByteCount::mib(1) {
+            return Err(format!("upkeep.sort-bytes is {}: must be 0 or at least 1MiB", self.upkeep.sort_bytes));
         }
         let intervals = [
             ("gc-interval", self.upkeep.gc_interval),

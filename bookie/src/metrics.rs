@@ -36,6 +36,7 @@ pub struct Metrics {
     damaged_entries: Gauge,
     gc_files_freed: Counter,
     gc_copied_bytes: Counter,
+    files_sorted: Counter,
     scrub_bytes: Counter,
     scrub_damage: Counter,
     repaired_entries: Counter,
@@ -66,6 +67,7 @@ impl Metrics {
             damaged_entries: Gauge::default(),
             gc_files_freed: Counter::default(),
             gc_copied_bytes: Counter::default(),
+            files_sorted: Counter::default(),
             scrub_bytes: Counter::default(),
             scrub_damage: Counter::default(),
             repaired_entries: Counter::default(),
@@ -102,6 +104,7 @@ impl Metrics {
         to.register("damaged_entries", "Entries known to be damaged and not repaired yet", m.damaged_entries);
         to.register("gc_files_freed", "Journal files freed by garbage collection", m.gc_files_freed);
         to.register_with_unit("gc_copied", "Bytes copied by garbage collection", Unit::Bytes, m.gc_copied_bytes);
+        to.register("files_sorted", "Journal files that were rewritten in the order of their segments", m.files_sorted);
         to.register_with_unit("scrub", "Bytes verified by the scrub", Unit::Bytes, m.scrub_bytes);
         to.register("scrub_damage", "Entries found damaged by the scrub", m.scrub_damage);
         to.register("repaired_entries", "Entries repaired from other bookies", m.repaired_entries);
@@ -180,6 +183,10 @@ impl Metrics {
 
     pub(crate) fn copied_forward(&self, bytes: u64) {
         self.gc_copied_bytes.inc_by(bytes);
+    }
+
+    pub(crate) fn file_sorted(&self) {
+        self.files_sorted.inc();
     }
 
     pub(crate) fn scrubbed(&self, bytes: u64, damaged: u64) {

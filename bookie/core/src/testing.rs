@@ -10,6 +10,7 @@ use esker_types::{
 use crate::bookie::{Action, BookieState, BootFacts, ConnId, Limits, ReadPlan, Ticket};
 use crate::journal::block::BlockWrite;
 use crate::journal::restart::{Evidence, Restored, restart};
+use crate::journal::sort::{Sort, SortError, Sorted};
 use crate::journal::storage::{ReadAt, ReadFault};
 use crate::journal::{FileId, JournalIds};
 use crate::wire::{Add, AddStatus, AddStatusKind, FenceItem, FenceRequest, FenceResult, Read, ReadResponse};
@@ -23,6 +24,18 @@ pub struct MemDisk {
 }
 
 impl MemDisk {
+    /// The new file appears whole or not at all.
+    pub fn sort(&mut self, sort: &Sort, target: FileId) -> Result<Sorted, SortError> {
+        let mut new = Self::default();
+        let mut write = |block: &BlockWrite| -> Result<(), String> {
+            new.write(block);
+            Ok(())
+        };
+        let sorted = sort.run(&*self, target, &mut write)?;
+        self.files.append(&mut new.files);
+        Ok(sorted)
+    }
+
     pub fn write(&mut self, write: &BlockWrite) {
         let file = self.files.entry(write.file()).or_default();
         let (from, to) = (write.offset() as usize, write.offset() as usize + write.len());
@@ -107,6 +120,13 @@ impl<R: Rules> Node<R> {
                 }
             }
         }
+    }
+
+    /// Writes the sorted form of `file`, without telling the state.
+    pub fn write_sorted(&mut self, file: FileId, window_bytes: u64) -> Result<(FileId, Sorted), SortError> {
+        let sort = self.state.plan_sort(file, window_bytes).expect("a closed file");
+        let target = FileId { uuid: file.uuid.map(|byte| byte ^ 0x80), ..file };
+        self.disk.sort(&sort, target).map(|sorted| (target, sorted))
     }
 
     pub fn add(&mut self, segment: SegmentId, entry: u64, epoch: u32) {

@@ -26,6 +26,7 @@ use crate::testing::{FailingDisk, add_of, chained};
 
 mod full_disk;
 mod recovery;
+mod sorting;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const CLUSTER: ClusterId = ClusterId([1; 16]);
@@ -41,18 +42,15 @@ struct World {
 
 impl World {
     fn new() -> Self {
+        Self::at_version(esker_metadata_core::VERSION_MAX)
+    }
+
+    fn at_version(version: u32) -> Self {
         let store = MemoryStore::new();
         let topic = TopicId([5; 16]);
         let quorum = Quorum { write: 2, ack: 1 };
         let results = store.apply(vec![
-            InitCluster {
-                id: CLUSTER,
-                quorum,
-                auto_create_topics: false,
-                default_partitions: 1,
-                version: esker_metadata_core::VERSION_MAX,
-            }
-            .into(),
+            InitCluster { id: CLUSTER, quorum, auto_create_topics: false, default_partitions: 1, version }.into(),
             RegisterGateway {
                 name: "g".to_owned(),
                 boot: BootId([9; 16]),

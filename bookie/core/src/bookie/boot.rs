@@ -76,6 +76,7 @@ impl<R: Rules> BookieState<R> {
             dropping: BTreeMap::new(),
             files: restored.files.into_iter().map(|file| (file.id.seq, file)).collect(),
             unlink: restored.stray,
+            replaced: Vec::new(),
             spare: None,
             phase: Phase::Starting,
             writer: Writer::new(ids, restored.next_lsn),

@@ -1,4 +1,4 @@
-//! One bookie through random lives: entries, fences, file changes, drops, copies forward, and power cuts that keep any
+//! One bookie through random lives: entries, fences, file changes, drops, copies forward, sorts, and power cuts that keep any
 //! part of what was not fsynced. Honest disks: so never a loss, never limbo, never a forgotten promise.
 
 use std::collections::BTreeMap;
@@ -8,6 +8,7 @@ use esker_types::{AllRules, Epoch, PartitionId, SegmentId, checksum};
 use super::*;
 use crate::journal::block::BlockWrite;
 use crate::journal::restart::{Evidence, Verdict, restart};
+use crate::journal::sort::{Sort, Sorted};
 use crate::testing::{CONN, IDS, MemDisk, add, entry_bytes, seg};
 use crate::wire::{AddStatusKind, FenceItem, FenceRequest, FenceVerdict, Read, ReadStatus};
 
@@ -41,6 +42,10 @@ struct Life {
     rots: bool,
     repaired: u64,
     reported: Lsn,
+    /// A sort that is planned, or whose file is on the disk.
+    planned: Option<Sort>,
+    written: Option<(FileId, Sorted)>,
+    sorted: u64,
 }
 
 impl Life {
@@ -72,6 +77,9 @@ impl Life {
             rots,
             repaired,
             reported: Lsn(0),
+            planned: None,
+            written: None,
+            sorted: 0,
         };
         life.open();
         life
@@ -90,7 +98,7 @@ impl Life {
 
     fn step(&mut self) {
         let segment = seg(1 + self.random.below(2), 1 + self.random.below(3));
-        match self.random.below(20) {
+        match self.random.below(22) {
             0..6 => {
                 let next = self.state.segment(segment).map_or(0, |s| s.0);
                 let entry = match self.random.below(8) {
@@ -113,6 +121,7 @@ impl Life {
             17 => self.drop_or_copy(segment),
             18 if self.random.below(6) == 0 => self.crash(),
             19 if self.random.below(6) == 0 => self.state.roll(),
+            20..22 => self.sort(),
             _ => self.read(segment),
         }
         self.hear();
@@ -200,8 +209,27 @@ impl Life {
         }
     }
 
+    /// One of the three steps of a sort. Anything can happen between them.
+    fn sort(&mut self) {
+        if let Some((target, sorted)) = self.written.take() {
+            match self.state.on_sorted(sorted) {
+                Ok(()) => self.sorted += 1,
+                Err(_) => drop(self.disk.files.remove(&target)),
+            }
+        } else if let Some(sort) = self.planned.take() {
+            let target = FileId { uuid: [(); 16].map(|()| self.random.below(256) as u8), ..sort.source() };
+            self.written = self.disk.sort(&sort, target).ok().map(|sorted| (target, sorted));
+        } else {
+            let uses = self.state.file_uses();
+            let file = uses.get(self.random.below(uses.len().max(1) as u64) as usize);
+            let window_bytes = 4096 << self.random.below(4);
+            self.planned = file.and_then(|file| self.state.plan_sort(file.id, window_bytes));
+        }
+    }
+
     /// The power goes: of each write under way any sectors are there, the rest is what stood there before.
     fn crash(&mut self) {
+        (self.planned, self.written) = (None, None);
         for write in std::mem::take(&mut self.in_flight) {
             let bytes = write.to_bytes();
             let file = self.disk.files.entry(write.file()).or_default();
@@ -324,21 +352,24 @@ impl Life {
 
 /// Runs `lives` seeds; returns (torn tails, files freed, segments repaired).
 fn live(lives: u64, rots: bool) -> (u64, u64, u64) {
-    let mut sum = (0, 0, 0);
+    let (mut sum, mut all_sorted) = ((0, 0, 0), 0);
     for seed in 0..lives {
         let run = std::panic::catch_unwind(|| {
             let mut life = Life::new(seed, rots);
-            (0..400).for_each(|_| life.step());
+            (0..440).for_each(|_| life.step());
             life.crash();
-            (life.torn, life.gone, life.repaired)
+            (life.torn, life.gone, life.repaired, life.sorted)
         });
-        let (torn, gone, repaired) = run.unwrap_or_else(|_| panic!("seed {seed} (rots: {rots}) failed, see above"));
+        let (torn, gone, repaired, sorted) =
+            run.unwrap_or_else(|_| panic!("seed {seed} (rots: {rots}) failed, see above"));
+        all_sorted += sorted;
         sum = (sum.0 + torn, sum.1 + gone, sum.2 + repaired);
     }
     println!(
         "{lives} lives, rots: {rots}: {} torn tails cut, {} files freed, {} segments repaired",
         sum.0, sum.1, sum.2
     );
+    assert!(all_sorted > lives, "only {all_sorted} files were sorted");
     sum
 }
 

@@ -109,6 +109,7 @@ impl<R: Rules> BookieState<R> {
             state.index.files().for_each(|(file, bytes)| *needed.entry(file).or_default() += bytes.max(1));
         }
         let unlink = &mut self.unlink;
+        unlink.append(&mut self.replaced);
         self.files.retain(|seq, file| {
             let keep = needed.contains_key(seq);
             if !keep {

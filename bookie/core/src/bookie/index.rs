@@ -13,6 +13,8 @@ pub(super) struct FilePlace {
     ranges: Vec<(EntryId, EntryId)>,
     /// Entry bytes, for the decision which file to free.
     pub bytes: u64,
+    /// For the decision which file to sort.
+    pub run_count: u64,
     /// Sorted by first entry. None: the file's footer knows.
     runs: Option<Vec<Run>>,
 }
@@ -36,6 +38,7 @@ pub(super) enum Place {
 impl FilePlace {
     fn add(&mut self, run: Run, exact: bool) {
         self.bytes += u64::from(run.bytes);
+        self.run_count += 1;
         add_range(&mut self.ranges, run.first, run.end());
         if exact {
             let runs = self.runs.get_or_insert_default();
@@ -110,6 +113,15 @@ impl Index {
 
     pub fn files(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         self.files.iter().map(|(file, place)| (*file, place.bytes))
+    }
+
+    pub fn places(&self) -> impl Iterator<Item = (u64, &FilePlace)> {
+        self.files.iter().map(|(file, place)| (*file, place))
+    }
+
+    /// The files of `sorted` hold the same entries as before, in other blocks.
+    pub fn replace(&mut self, sorted: Self) {
+        self.files.extend(sorted.files);
     }
 
     pub fn runs_in(&self, file: u64) -> &[Run] {

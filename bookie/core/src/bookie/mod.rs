@@ -15,6 +15,7 @@ mod files;
 mod index;
 mod read;
 mod segment;
+mod sorting;
 mod survey;
 mod upkeep;
 
@@ -110,6 +111,8 @@ pub struct BookieState<R: Rules> {
     files: BTreeMap<u64, RetainedFile>,
     /// Files that the next LiveSet does not name.
     unlink: Vec<FileId>,
+    /// Sources of sorted files. The newest LiveSet, which may not be durable yet, still names them.
+    replaced: Vec<FileId>,
     spare: Option<FileId>,
     phase: Phase,
     writer: Writer,
@@ -231,5 +234,7 @@ impl<R: Rules> BookieState<R> {
 mod crash_tests;
 #[cfg(test)]
 mod fetch_tests;
+#[cfg(test)]
+mod sorting_tests;
 #[cfg(test)]
 mod tests;

@@ -38,6 +38,10 @@ impl<R: Rules> BookieState<R> {
     /// An entry does not verify: the copy counts for nothing until it is repaired. Returns false if the entry has moved
     /// or was dropped in the meantime, so that nothing is wrong with it.
     pub fn on_damage(&mut self, damage: Damage) -> bool {
+        // A sorted file has the seq of the file that it replaced.
+        if self.file_id(damage.file.seq) != Some(damage.file) {
+            return false;
+        }
         let Some(state) = self.segments.get_mut(&damage.segment) else { return false };
         let still_there = match state.index.find(damage.entry) {
             Some((Place::Run(run), _)) => run.file == damage.file.seq,

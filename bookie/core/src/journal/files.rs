@@ -81,8 +81,10 @@ pub struct Footer {
 /// Bytes verified against their checksum and yet do not parse: written by a newer version, or a bug.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileFormatError {
-    #[error("journal file format {found} is newer than this program's {FORMAT}: start the newer version")]
+    #[error("journal file format {found} is newer than this program's {FORMAT_SORTED}: start the newer version")]
     Newer { found: u32 },
+    #[error("the header is that of a sorted file, which has no LiveSet")]
+    Sorted,
     #[error("the record does not parse: {0}")]
     Parse(#[from] prost::DecodeError),
     #[error("the record's {0} makes no sense")]
@@ -91,6 +93,12 @@ pub enum FileFormatError {
 
 /// Version of header and footer payloads.
 pub const FORMAT: u32 = 1;
+/// The header of a sorted file has this version and no other field.
+pub const FORMAT_SORTED: u32 = 2;
+
+pub(super) fn sorted_header() -> Vec<u8> {
+    HeaderMessage { format: FORMAT_SORTED, ..HeaderMessage::default() }.encode_to_vec()
+}
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct HeaderMessage {
@@ -171,6 +179,9 @@ impl FileHeader {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, FileFormatError> {
         let message = HeaderMessage::decode(bytes)?;
+        if message.format == FORMAT_SORTED {
+            return Err(FileFormatError::Sorted);
+        }
         check_format(message.format)?;
         let mut header = Self::default();
         for file in &message.retained {

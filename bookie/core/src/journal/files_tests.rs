@@ -28,6 +28,7 @@ fn golden_bytes() {
         "01020980808004220204052a03060708"
     );
     assert_eq!(hex(&header().encode()), header_golden, "the format is frozen");
+    assert_eq!(hex(&sorted_header()), "0802", "the format is frozen");
     assert_eq!(hex(&footer().encode()), "08011212080110021a0c00030102ac0203030302ac02", "the format is frozen");
 }
 
@@ -41,8 +42,9 @@ fn round_trips() {
 #[test]
 fn what_makes_no_sense_is_refused() {
     assert!(FileHeader::decode(&[]).is_err(), "no bytes are not an empty table");
-    let newer = HeaderMessage { format: FORMAT + 1, ..HeaderMessage::default() }.encode_to_vec();
-    assert_eq!(FileHeader::decode(&newer), Err(FileFormatError::Newer { found: FORMAT + 1 }));
+    let newer = HeaderMessage { format: FORMAT_SORTED + 1, ..HeaderMessage::default() }.encode_to_vec();
+    assert_eq!(FileHeader::decode(&newer), Err(FileFormatError::Newer { found: FORMAT_SORTED + 1 }));
+    assert_eq!(FileHeader::decode(&sorted_header()), Err(FileFormatError::Sorted));
     let odd = HeaderMessage { format: FORMAT, max_epoch: vec![1], ..HeaderMessage::default() }.encode_to_vec();
     assert_eq!(FileHeader::decode(&odd), Err(FileFormatError::Nonsense("epoch table")));
     let mut bad = header();

@@ -15,6 +15,7 @@ pub mod files;
 pub mod gc;
 pub mod restart;
 pub mod scan;
+pub mod sort;
 pub mod space;
 pub mod storage;
 pub mod superblock;

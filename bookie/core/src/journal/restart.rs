@@ -11,7 +11,7 @@ use esker_types::{EntryId, Epoch, PartitionId, Rule, Rules, SegmentId};
 
 use super::block::{BlockKind, Item, ItemKind};
 use super::files::{FileHeader, Hole, RetainedFile, Run};
-use super::scan::{BlockFound, FileScan, Piece, ScanLimits, footer_block, read_header, scan_file};
+use super::scan::{BlockFound, FileScan, Piece, ScanLimits, footer_block, is_sorted, read_header, scan_file};
 use super::storage::ReadAt;
 use super::superblock::Superblock;
 use super::{FileId, JournalIds, Lsn, align_up};
@@ -79,8 +79,7 @@ pub fn restart<R: Rules, S: ReadAt>(ids: JournalIds, storage: &S, evidence: &Evi
     let newest = present.iter().rev().find_map(|(id, len)| Some((*id, read_header(storage, ids, *id, *len)?)));
     let mut load = Load::new(present.last().map_or(1, |(id, _)| id.seq.saturating_add(1)));
     let Some((live_set, (base, header))) = newest else {
-        let scans: Vec<FileScan> =
-            present.iter().map(|(id, len)| scan_file(storage, ids, *id, *len, &ScanLimits::default())).collect();
+        let (scans, _) = scan_from(storage, ids, &present, 0);
         let any_block = scans.iter().any(|scan| scan.base.is_some());
         load.unknown = any_block || outside > Lsn(0) || poisoned;
         load.tail::<R>(&scans, Lsn(0), outside);
@@ -90,13 +89,30 @@ pub fn restart<R: Rules, S: ReadAt>(ids: JournalIds, storage: &S, evidence: &Evi
     load.unknown = poisoned;
     load.closed_files(storage, ids, &header, &present);
     load.state(header);
-    let tail: Vec<FileScan> = present
-        .iter()
-        .filter(|(id, _)| *id >= live_set)
-        .map(|(id, len)| scan_file(storage, ids, *id, *len, &ScanLimits::default()))
-        .collect();
+    let (tail, has_sorted) = scan_from(storage, ids, &present, live_set.seq);
+    // A file is sorted only after a later file's header was durable: that header is lost.
+    load.unknown |= has_sorted;
     load.tail::<R>(&tail, base, outside);
     load.finish::<R>(&present, outside, None)
+}
+
+/// Scans one file of each seq from `first_seq` on. Also returns whether any file of these seqs is a sorted one.
+fn scan_from<S: ReadAt>(
+    storage: &S,
+    ids: JournalIds,
+    present: &[(FileId, u64)],
+    first_seq: u64,
+) -> (Vec<FileScan>, bool) {
+    let (mut scans, mut has_sorted) = (Vec::new(), false);
+    for files in present[present.partition_point(|(id, _)| id.seq < first_seq)..].chunk_by(|a, b| a.0.seq == b.0.seq) {
+        // Both hold the entries, but only the source has the fences and drops.
+        let (sorted, sources): (Vec<_>, Vec<_>) =
+            files.iter().copied().partition(|(id, len)| is_sorted(storage, ids, *id, *len));
+        has_sorted |= !sorted.is_empty() || files.len() > 1;
+        let chosen = sources.first().or(sorted.first());
+        scans.extend(chosen.map(|(id, len)| scan_file(storage, ids, *id, *len, &ScanLimits::default())));
+    }
+    (scans, has_sorted)
 }
 
 struct Load {
@@ -148,6 +164,12 @@ impl Load {
         for file in &header.retained {
             let Some((_, file_len)) = present.iter().find(|(id, _)| *id == file.id) else {
                 self.unknown = true; // listed, and not in the directory
+                // The LiveSet that named its sorted file may be the one that is lost.
+                if let Some((id, len)) = present.iter().find(|(id, _)| id.seq == file.id.seq) {
+                    let scan = scan_file(storage, ids, *id, *len, &ScanLimits::default());
+                    let substitute = self.tail_file(&scan, file.base, Lsn(file.base.0 + len));
+                    self.files.push(substitute);
+                }
                 continue;
             };
             let footer = file.footer.and_then(|at| footer_block(storage, ids, file.id, at));

@@ -219,6 +219,12 @@ pub fn read_header<S: ReadAt>(storage: &S, ids: JournalIds, file: FileId, file_l
     (head.kind == BlockKind::Header).then_some((head.lsn, header))
 }
 
+/// Whether the first block of `file` verifies as the header of a sorted file.
+pub(super) fn is_sorted<S: ReadAt>(storage: &S, ids: JournalIds, file: FileId, file_len: u64) -> bool {
+    let block = read_whole(storage, ids, file, file_len, 0);
+    block.is_some_and(|(_, payload)| FileHeader::decode(&payload) == Err(FileFormatError::Sorted))
+}
+
 /// The index of a full file, from its footer, or put together from its blocks if the footer does not verify: a damaged
 /// index is no damaged entry. None if neither can be read.
 pub fn read_footer<S: ReadAt + ?Sized>(storage: &S, ids: JournalIds, file: FileId, at: FooterAt) -> Option<Footer> {

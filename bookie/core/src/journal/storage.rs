@@ -73,6 +73,7 @@ pub(crate) struct Window<'a, S: ?Sized> {
     file_len: u64,
     start: u64,
     bytes: Bytes,
+    step: usize,
 }
 
 /// One read of a scan.
@@ -80,7 +81,11 @@ const WINDOW_BYTES: usize = 4 << 20;
 
 impl<'a, S: ReadAt + ?Sized> Window<'a, S> {
     pub fn new(storage: &'a S, file: FileId, file_len: u64) -> Self {
-        Self { storage, file, file_len, start: 0, bytes: Bytes::new() }
+        Self { storage, file, file_len, start: 0, bytes: Bytes::new(), step: WINDOW_BYTES }
+    }
+
+    pub fn in_steps_of(self, step: usize) -> Self {
+        Self { step, ..self }
     }
 
     /// Exactly `len` bytes at `offset`, or none if they can't be read.
@@ -91,7 +96,7 @@ impl<'a, S: ReadAt + ?Sized> Window<'a, S> {
         }
         let held = offset >= self.start && end <= self.start + self.bytes.len() as u64;
         if !held {
-            let wanted = (self.file_len - offset).min(len.max(WINDOW_BYTES) as u64) as usize;
+            let wanted = (self.file_len - offset).min(len.max(self.step) as u64) as usize;
             // A bad sector must cost its own range, not the window: try again with just what is asked for.
             let read = self.storage.read_at(self.file, offset, wanted);
             let read = read.or_else(|_| self.storage.read_at(self.file, offset, len)).ok()?;

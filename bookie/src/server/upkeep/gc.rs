@@ -69,7 +69,8 @@ impl Upkeep {
         memory.since_roll += 1;
         let worth = self.journal.written_in_file() * 4 >= self.config.journal.file_bytes.0;
         let empty = self.journal.look(|state| state.file_uses().iter().any(|file| file.live == 0));
-        if empty && (pressed || worth || memory.since_roll >= PASSES_PER_ROLL) {
+        let replaced = self.journal.look(|state| state.replaced_files() > 0);
+        if (empty && (pressed || worth || memory.since_roll >= PASSES_PER_ROLL)) || (replaced && pressed) {
             memory.since_roll = 0;
             self.journal.change(|state| state.roll());
         }

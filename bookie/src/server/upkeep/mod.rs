@@ -9,6 +9,7 @@ mod report;
 mod room;
 mod scrub;
 mod session;
+mod sort;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,7 +75,8 @@ impl Upkeep {
         tasks.spawn(async move { g.watch_conditions().await });
         tasks.spawn(self.board.clone().watch_quorum(self.store.clone(), self.cancel.clone()));
         tasks.spawn(async move { h.take_copies().await });
-        let i = me();
+        let (i, j) = (me(), me());
+        tasks.spawn(async move { j.sort_files().await });
         tasks.spawn(async move { i.cancel.run_until_cancelled(i.exit_after_recovery()).await });
     }
 

@@ -3,47 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
 use esker_bookie_core::bookie::FileUse;
 use esker_bookie_core::journal::FileId;
 use esker_bookie_core::journal::scan::{Piece, ScanLimits, scan_file};
-use esker_bookie_core::journal::storage::{ReadAt, ReadFault};
 use esker_threads::patiently;
-use parking_lot::Mutex;
-use tokio::runtime::Handle;
-use tokio_util::sync::CancellationToken;
 
-use super::pace::Pace;
+use super::pace::Paced;
 use super::{Stopping, Upkeep};
-use crate::disk::JournalFiles;
 
 /// With nothing to read, look again after this long at most.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-
-/// A file at a bounded rate: at full speed it would take the disk and a core from the journal.
-struct Paced {
-    files: JournalFiles,
-    pace: Mutex<Pace>,
-    cancel: CancellationToken,
-}
-
-impl ReadAt for Paced {
-    fn files(&self) -> Vec<(FileId, u64)> {
-        self.files.files()
-    }
-
-    /// Blocks until the rate allows more: for a thread that may, inside a runtime.
-    fn read_at(&self, file: FileId, offset: u64, len: usize) -> Result<Bytes, ReadFault> {
-        if self.cancel.is_cancelled() {
-            return Err(ReadFault { file, offset, len, reason: "the bookie is stopping".to_owned() });
-        }
-        let read = self.files.read_at(file, offset, len)?;
-        let wait = self.pace.lock().after(read.len() as u64);
-        // Ends with the bookie, however low the rate.
-        Handle::current().block_on(self.cancel.run_until_cancelled(tokio::time::sleep(wait)));
-        Ok(read)
-    }
-}
 
 impl Upkeep {
     /// One file after another, spread evenly over the interval.
@@ -73,8 +42,7 @@ impl Upkeep {
     /// Verifies every block of a file; where one is not as it was written, every entry that counts in the file.
     async fn scrub_file(&self, file: FileUse) -> Result<(), Stopping> {
         let (files, ids) = (self.verifying_files(), self.ids);
-        let pace = Mutex::new(Pace::new(self.config.upkeep.gc_bytes_per_second.0));
-        let storage = Paced { files: files.clone(), pace, cancel: self.cancel.clone() };
+        let storage = Paced::new(files.clone(), self.config.upkeep.gc_bytes_per_second.0, self.cancel.clone());
         let limits = ScanLimits { valid_len: Some(file.len), ..ScanLimits::default() };
         let scan = tokio::task::spawn_blocking(move || {
             let len = std::fs::metadata(storage.files.path(file.id)).map_or(0, |meta| meta.len());
