@@ -365,7 +365,13 @@ pub struct CompareArgs {
     /// What writes to both brokers, with --peer kafka. NATS speaks another protocol: there each is written to by its makers' own client
     #[arg(long, value_enum, default_value_t = LoadClient::Kafka)]
     pub client: LoadClient,
-    /// When the peer has records on its disks [default: always for nats, later for kafka]
+    /// Settings of the client, with --peer kafka
+    #[arg(long, value_enum, default_value_t = esker_bench::compare::Workload::Tuned)]
+    pub workload: esker_bench::compare::Workload,
+    /// Rounds that run first and do not count
+    #[arg(long, default_value_t = 2)]
+    pub warm_up: u32,
+    /// When the peer has records on its disks [default: later for kafka, otherwise always]
     #[arg(long, value_enum)]
     pub peer_sync: Option<PeerSync>,
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
@@ -398,6 +404,8 @@ pub enum Peer {
     Kafka,
     /// NATS with JetStream, fetched and built by Go
     Nats,
+    /// Apache Pulsar, fetched by Maven; needs Java
+    Pulsar,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

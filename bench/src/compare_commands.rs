@@ -4,32 +4,40 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use esker_bench::cluster::find_esker;
-use esker_bench::compare::{Load, Missing, Outcome, Plan, Report, kafka, nats};
+use esker_bench::compare::{Load, Missing, Outcome, Plan, Report, Workload, kafka, nats, pulsar};
 
 use crate::args::{CompareArgs, LoadClient, Peer, PeerSync};
 
 pub async fn compare(args: CompareArgs) -> Result<()> {
     ensure!(
-        args.peer == Peer::Kafka || args.client == LoadClient::Kafka,
-        "--client is for --peer kafka: NATS speaks another protocol than Esker, so that each has its makers' own client"
+        args.peer == Peer::Kafka || (args.client == LoadClient::Kafka && args.workload == Workload::Tuned),
+        "--client and --workload require --peer kafka: against other peers each system is loaded by its own client"
     );
     let name = match args.peer {
         Peer::Kafka => "kafka",
         Peer::Nats => "nats",
+        Peer::Pulsar => "pulsar",
     };
     let kit = args.kit.clone().unwrap_or_else(|| Path::new("target/peers").join(name));
     let folder = args.folder.join(format!("compare-{}", std::process::id()));
     let plan = Plan {
         esker: find_esker(args.esker)?,
         folder: std::path::absolute(&folder)?,
-        load: Load { record_bytes: args.record_bytes, records: args.records, partitions: args.partitions },
+        load: Load {
+            record_bytes: args.record_bytes,
+            records: args.records,
+            partitions: args.partitions,
+            workload: args.workload,
+        },
         rounds: args.rounds,
-        peer_synced: args.peer_sync.map_or(args.peer == Peer::Nats, |sync| sync == PeerSync::Always),
+        warm_up: args.warm_up,
+        peer_synced: args.peer_sync.map_or(args.peer != Peer::Kafka, |sync| sync == PeerSync::Always),
     };
     std::fs::create_dir_all(&folder)?;
     let report = match args.peer {
         Peer::Kafka => with_kafka(&kit, args.client, &plan).await,
         Peer::Nats => with_nats(&kit, &plan).await,
+        Peer::Pulsar => pulsar::against_pulsar(&kit, &plan, tell).await,
     };
     std::fs::remove_dir_all(&folder).ok();
     match report {
@@ -46,7 +54,7 @@ async fn with_kafka(kit: &Path, client: LoadClient, plan: &Plan) -> Result<Repor
         LoadClient::Kafka => kafka::Client::Java,
         LoadClient::Librdkafka => kafka::Client::Librdkafka(kafka::Librdkafka::at(&kit.join("librdkafka")).await?),
     };
-    kafka::against_kafka(&kafka::Kit::at(kit).await?, &client, plan, tell).await
+    kafka::against_kafka(kit, &client, plan, tell).await
 }
 
 async fn with_nats(kit: &Path, plan: &Plan) -> Result<Report> {
@@ -56,11 +64,20 @@ async fn with_nats(kit: &Path, plan: &Plan) -> Result<Report> {
 fn tell(name: &str, outcome: &Outcome) {
     let (rate, megabytes) = (outcome.records_per_second, outcome.megabytes_per_second);
     let latency = outcome.latency.as_ref().map(|l| format!(", p50 {:.0} ms, p99 {:.0} ms", l.p50_ms, l.p99_ms));
-    eprintln!("{name:18} {rate:9.0} records/s {megabytes:6.1} MB/s{}", latency.unwrap_or_default());
+    let consumed =
+        outcome.consumed_per_second.map(|rate| format!("; consumed {rate:.0} records/s")).unwrap_or_default();
+    eprintln!("{name:19} {rate:9.0} records/s {megabytes:6.1} MB/s{}{consumed}", latency.unwrap_or_default());
 }
 
 fn summary(report: &Report) -> String {
-    let ([least, median, most], against) = (report.ratio, &report.against);
-    let theirs = if report.peer_synced { "does, fsynced too" } else { "does without fsync" };
-    format!("Esker, fsynced, writes {median:.2} times what {against} {theirs} ({least:.2} to {most:.2})")
+    let durability = if report.peer_synced { "with" } else { "without" };
+    let mut text = format!("Esker with fsync against {} {durability} fsync, median ratio (range):", report.against);
+    let ratios =
+        [("produce", Some(report.ratio)), ("consume", report.consume_ratio), ("p99 latency", report.p99_ratio)];
+    for (name, ratio) in ratios {
+        if let Some([least, median, most]) = ratio {
+            text += &format!("\n  {name} {median:.2} ({least:.2} to {most:.2})");
+        }
+    }
+    text
 }

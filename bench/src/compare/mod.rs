@@ -1,9 +1,11 @@
 //! The same load on Esker and on another broker, by turns in one run: only such figures can be compared, for a machine does not do as
 //! much in every minute.
 
+mod jars;
 pub mod kafka;
 mod native;
 pub mod nats;
+pub mod pulsar;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -31,6 +33,8 @@ pub struct Plan {
     pub folder: PathBuf,
     pub load: Load,
     pub rounds: u32,
+    /// Rounds that run first and do not count, so that a JVM has compiled its code.
+    pub warm_up: u32,
     /// The peer has records on its disks before it acknowledges them, as Esker does.
     pub peer_synced: bool,
 }
@@ -40,6 +44,21 @@ pub struct Load {
     pub record_bytes: u32,
     pub records: u64,
     pub partitions: u32,
+    pub workload: Workload,
+}
+
+/// How Kafka clients are configured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Workload {
+    /// Batches of 256 KiB and 64 MiB in flight
+    Tuned,
+    /// The client's default settings
+    Defaults,
+    /// Idempotent batches of four records, as keyed traffic over many partitions makes; requires --client librdkafka
+    SmallBatches,
+    /// One record at a time, from the producer to a consumer; requires --client kafka
+    EndToEnd,
 }
 
 /// As the client tells it.
@@ -50,6 +69,9 @@ pub struct Outcome {
     /// From a record's sending to its acknowledgement, or a batch's where the client sends batches.
     #[serde(flatten)]
     pub latency: Option<Latency>,
+    /// Records per second when they are read back, if the client does that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumed_per_second: Option<f64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -61,7 +83,7 @@ pub struct Latency {
 impl Outcome {
     fn new(load: &Load, records_per_second: f64, latency: Option<Latency>) -> Self {
         let megabytes_per_second = records_per_second * f64::from(load.record_bytes) / 1e6;
-        Self { records_per_second, megabytes_per_second, latency }
+        Self { records_per_second, megabytes_per_second, latency, consumed_per_second: None }
     }
 }
 
@@ -76,6 +98,12 @@ pub struct Report {
     pub peer: Vec<Outcome>,
     /// Of the records per second in each round: least, median, most.
     pub ratio: [f64; 3],
+    /// The same of the records consumed per second.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consume_ratio: Option<[f64; 3]>,
+    /// The same of the p99 latency. Lower is better.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub p99_ratio: Option<[f64; 3]>,
 }
 
 /// Three bookies, two of which have a record on their disks when it is acknowledged.
@@ -100,7 +128,7 @@ async fn by_turns(
     tell: impl Fn(&str, &Outcome),
 ) -> Result<Report> {
     let (mut esker, mut peer) = (Vec::new(), Vec::new());
-    for round in 0..plan.rounds {
+    for round in 0..plan.warm_up + plan.rounds {
         let topic = format!("round-{round}");
         // Whoever was first is second the next time.
         for ours_now in [round % 2 == 0, round % 2 == 1] {
@@ -117,12 +145,19 @@ async fn by_turns(
             }
         }
     }
-    let ratios: Vec<f64> =
-        esker.iter().zip(&peer).map(|(ours, theirs)| ours.records_per_second / theirs.records_per_second).collect();
-    let (least, most) =
-        (ratios.iter().copied().fold(f64::INFINITY, f64::min), ratios.iter().copied().fold(0.0, f64::max));
-    let ratio = [least, median(&ratios), most];
-    Ok(Report { load: plan.load, against, peer_synced: plan.peer_synced, esker, peer, ratio })
+    let (esker, peer) = (esker.split_off(plan.warm_up as usize), peer.split_off(plan.warm_up as usize));
+    let ratio = ratios(&esker, &peer, |outcome| Some(outcome.records_per_second)).context("no round ran")?;
+    let consume_ratio = ratios(&esker, &peer, |outcome| outcome.consumed_per_second);
+    let p99_ratio = ratios(&esker, &peer, |outcome| outcome.latency.as_ref().map(|latency| latency.p99_ms));
+    Ok(Report { load: plan.load, against, peer_synced: plan.peer_synced, esker, peer, ratio, consume_ratio, p99_ratio })
+}
+
+/// The lowest, median and highest ratio of a figure, round by round. None: a side does not report it.
+fn ratios(ours: &[Outcome], theirs: &[Outcome], figure: impl Fn(&Outcome) -> Option<f64>) -> Option<[f64; 3]> {
+    let pairs = ours.iter().zip(theirs).map(|(ours, theirs)| Some(figure(ours)? / figure(theirs)?));
+    let mut ratios = pairs.collect::<Option<Vec<f64>>>()?;
+    ratios.sort_by(f64::total_cmp);
+    Some([*ratios.first()?, median(&ratios), *ratios.last()?])
 }
 
 /// Runs a client to its end and reads its figures from what it prints.

@@ -49,7 +49,7 @@ mod tests {
     fn figures_count_only_when_all_records_were_acknowledged() {
         let said = r#"{"cpu_seconds_per_gb":{},"produce":{"records":500,"megabytes":0.05,"seconds":0.5,"records_per_second":1000.0,
                       "megabytes_per_second":0.1,"latency":{"p50_ms":2.5,"p99_ms":4.0,"p999_ms":4.5,"max_ms":5.0}}}"#;
-        let load = Load { record_bytes: 100, records: 500, partitions: 4 };
+        let load = Load { record_bytes: 100, records: 500, partitions: 4, workload: crate::compare::Workload::Tuned };
         let outcome = read(said, &load).expect("figures");
         assert_eq!((outcome.records_per_second, outcome.megabytes_per_second), (1000.0, 0.1));
         assert_eq!(outcome.latency, Some(Latency { p50_ms: 2.5, p99_ms: 4.0 }));

@@ -1,22 +1,19 @@
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use tokio::process::Child;
 
-use super::kit::Kit;
 use crate::cluster::ports;
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::compare::jars::{Jars, listening};
 
 /// Brokers of Apache Kafka, each a controller too. They end with this.
 pub struct Brokers {
     ports: Vec<u16>,
-    running: Vec<Child>,
+    _running: Vec<Child>,
 }
 
 impl Brokers {
-    pub async fn start(kit: &Kit, folder: &Path, count: usize, synced: bool) -> Result<Self> {
+    pub async fn start(kit: &Jars, folder: &Path, count: usize, synced: bool) -> Result<Self> {
         let all = ports::free(2 * count)?;
         let (doors, controllers) = all.split_at(count);
         let voters =
@@ -44,26 +41,12 @@ impl Brokers {
             let mut broker = kit.java("kafka.Kafka", 1024);
             running.push(broker.arg(&settings).stdout(log.try_clone()?).stderr(log).spawn()?);
         }
-        let brokers = Self { ports: doors.to_vec(), running };
-        brokers.wait().await?;
-        Ok(brokers)
+        listening("Kafka", doors).await?;
+        Ok(Self { ports: doors.to_vec(), _running: running })
     }
 
     pub fn bootstrap(&self) -> String {
         self.ports.iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
-    }
-
-    async fn wait(&self) -> Result<()> {
-        let until = Instant::now() + PATIENCE;
-        for port in &self.ports {
-            while tokio::net::TcpStream::connect(("127.0.0.1", *port)).await.is_err() {
-                if Instant::now() > until {
-                    bail!("Kafka's {} brokers did not start within {PATIENCE:?}", self.running.len());
-                }
-                tokio::time::sleep(Duration::from_millis(200)).await;
-            }
-        }
-        Ok(())
     }
 }
 
@@ -73,7 +56,7 @@ fn properties(node: usize, (door, controller): (u16, u16), voters: &str, home: &
         "process.roles=broker,controller\nnode.id={node}\ncontroller.quorum.voters={voters}\n\
          listeners=PLAINTEXT://127.0.0.1:{door},CONTROLLER://127.0.0.1:{controller}\n\
          advertised.listeners=PLAINTEXT://127.0.0.1:{door}\ncontroller.listener.names=CONTROLLER\n\
-         log.dirs={}\ndefault.replication.factor={copies}\nmin.insync.replicas=2\n\
+         log.dirs={}\ndefault.replication.factor={copies}\nmin.insync.replicas=2\nlog.segment.delete.delay.ms=0\n\
          offsets.topic.replication.factor={copies}\ntransaction.state.log.replication.factor={copies}\n",
         home.join("data").display()
     )

@@ -2,19 +2,23 @@
 
 mod brokers;
 mod client;
-mod kit;
 mod librdkafka;
+
+use std::path::Path;
 
 use anyhow::Result;
 
+use super::jars::Jars;
 use super::{COPIES, Outcome, Plan, Report, by_turns, esker};
 
 pub use client::Client;
-pub use kit::Kit;
 pub use librdkafka::Librdkafka;
 
+const VERSION: &str = "4.4.0";
+
 /// Esker with three bookies against three brokers.
-pub async fn against_kafka(kit: &Kit, client: &Client, plan: &Plan, tell: impl Fn(&str, &Outcome)) -> Result<Report> {
+pub async fn against_kafka(kit: &Path, client: &Client, plan: &Plan, tell: impl Fn(&str, &Outcome)) -> Result<Report> {
+    let kit = &Jars::at(kit, include_str!("../../../kafka/broker/pom.xml")).await?;
     let mut ours = esker(plan).await?;
     let theirs = brokers::Brokers::start(kit, &plan.folder.join("kafka"), COPIES, plan.peer_synced).await?;
     let doors: Vec<String> =
@@ -22,9 +26,9 @@ pub async fn against_kafka(kit: &Kit, client: &Client, plan: &Plan, tell: impl F
     let (doors, bootstrap) = (doors.join(","), theirs.bootstrap());
     let report = by_turns(
         plan,
-        format!("Apache Kafka {}", kit::VERSION),
-        async |topic| client.produce(kit, &doors, topic, &plan.load).await,
-        async |topic| client.produce(kit, &bootstrap, topic, &plan.load).await,
+        format!("Apache Kafka {VERSION}"),
+        async |topic| client.run(kit, &doors, topic, &plan.load).await,
+        async |topic| client.run(kit, &bootstrap, topic, &plan.load).await,
         tell,
     )
     .await?;

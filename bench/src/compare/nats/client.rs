@@ -60,7 +60,8 @@ fn read(said: &str, load: &Load) -> Option<Outcome> {
 mod tests {
     use super::*;
 
-    const LOAD: Load = Load { record_bytes: 100, records: 20_000, partitions: 2 };
+    const LOAD: Load =
+        Load { record_bytes: 100, records: 20_000, partitions: 2, workload: crate::compare::Workload::Tuned };
 
     #[test]
     fn figures_of_all_clients_are_taken() {

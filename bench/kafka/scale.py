@@ -1,0 +1,183 @@
+#!/usr/bin/env python3
+"""Looks for cliffs: the same traffic over few and over many connections, partitions, groups or segments, with librdkafka.
+
+    python3 bench/kafka/scale.py target/release/esker [connections partitions groups segments]
+
+Requires confluent-kafka (see requirements.txt). Every run has its own `esker standalone --bookies 3`. Fails if a record is missing."""
+
+import argparse
+import json
+import os
+import re
+import resource
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from brokers import Esker, free_ports
+from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, OffsetSpec
+
+PATIENCE = 900  # seconds
+TOPIC = "scale"
+VALUE = os.urandom(1000)
+
+
+def esker(program: str, broker: Esker, *arguments: str) -> str:
+    environment = dict(os.environ, ESKER_SERVER=broker.quic, ESKER_CA=broker.ca)
+    return subprocess.run([program, *arguments], env=environment, check=True, capture_output=True, text=True).stdout
+
+
+@contextmanager
+def serving(program: str, partitions: int, configs: tuple[str, ...] = (), settings: tuple[str, ...] = ()) -> Iterator[Esker]:
+    broker = Esker(program, False, "3", settings)
+    try:
+        esker(program, broker, "topic", "create", TOPIC, "--partitions", str(partitions), *(f"--config={config}" for config in configs))
+        admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
+        latest = {TopicPartition(TOPIC, index): OffsetSpec.latest() for index in range(partitions)}
+        wait_for(lambda: not any(offset.exception(PATIENCE) for offset in admin.list_offsets(latest).values()))
+        yield broker
+    finally:
+        broker.stop()
+
+
+def wait_for(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline, "timed out"
+        time.sleep(0.5)
+
+
+def cpu_seconds(broker: Esker) -> float:
+    with open(f"/proc/{broker.process.pid}/stat") as stat:
+        return sum(map(int, stat.read().rsplit(")")[1].split()[11:13])) / os.sysconf("SC_CLK_TCK")
+
+
+def peak_mib(broker: Esker) -> int:
+    with open(f"/proc/{broker.process.pid}/status") as status:
+        return int(re.findall(r"VmHWM:\s+(\d+)", status.read())[0]) >> 10
+
+
+def paced(broker: Esker, connections: int, partitions: int, rate: int, seconds: int) -> dict[str, Any]:
+    """Sends `rate` records a second, round robin. One record on each connection and partition goes first and is not measured."""
+    latencies: list[float] = []
+
+    def acked(error: KafkaError | None, message: Message) -> None:
+        assert error is None, error
+        latencies.append(message.latency() or 0)
+
+    producers = [Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0}) for _ in range(connections)]
+
+    def send(count: int) -> None:
+        began = time.monotonic()
+        for number in range(count):
+            producer = producers[number % connections]
+            producer.produce(TOPIC, VALUE, partition=number % partitions, on_delivery=acked)
+            producer.poll(0)
+            time.sleep(max(0, began + number / rate - time.monotonic()) if number % 10 == 0 else 0)
+        assert not any(producer.flush(PATIENCE) for producer in producers)
+
+    first = max(connections, partitions)
+    send(first)
+    before = cpu_seconds(broker)
+    send(rate * seconds)
+    measured = sorted(latencies[first:])
+    assert len(measured) == rate * seconds
+    return {"p50_ms": round(measured[len(measured) // 2] * 1e3, 1), "p99_ms": round(measured[len(measured) * 99 // 100] * 1e3, 1),
+            "broker_cores": round((cpu_seconds(broker) - before) / seconds, 2), "records": len(latencies)}
+
+
+def drain(broker: Esker, records: int, groups: int = 1) -> dict[str, Any]:
+    """Each group reads all records from the start. The clock starts when all have their partitions."""
+    settings = {"bootstrap.servers": broker.bootstrap, "auto.offset.reset": "earliest", "fetch.queue.backoff.ms": 10, "log_level": 0}
+    left = {Consumer(settings | {"group.id": f"group-{number}"}): records for number in range(groups)}
+    assigned: list[float] = []
+    for consumer in left:
+        consumer.subscribe([TOPIC], on_assign=lambda *_: assigned.append(time.monotonic()))
+    before, deadline = cpu_seconds(broker), time.monotonic() + PATIENCE
+    while any(left.values()):
+        assert time.monotonic() < deadline, f"{sum(left.values())} records did not arrive"
+        for consumer in [consumer for consumer, count in left.items() if count]:
+            messages = consumer.consume(min(left[consumer], 10_000), 0.01)
+            assert not any(message.error() for message in messages)
+            left[consumer] -= len(messages)
+    seconds, gigabytes = time.monotonic() - min(assigned), groups * records * len(VALUE) / 1e9
+    result = {"consume_mb_s": round(gigabytes * 1e3 / seconds), "consume_cpu_s_per_gb": round((cpu_seconds(broker) - before) / gigabytes, 1)}
+    for consumer in left:
+        consumer.close()
+    return result
+
+
+def connections(program: str, count: int) -> dict[str, Any]:
+    """2,000 records a second."""
+    with serving(program, 16) as broker:
+        return paced(broker, count, 16, 2_000, 10) | {"peak_mib": peak_mib(broker)}
+
+
+def partitions(program: str, count: int) -> dict[str, Any]:
+    """5,000 records a second, which are then consumed."""
+    with serving(program, count) as broker:
+        produced = paced(broker, 1, count, 5_000, 12)
+        return produced | drain(broker, produced["records"]) | {"peak_mib": peak_mib(broker)}
+
+
+def groups(program: str, count: int) -> dict[str, Any]:
+    """Every group consumes the same 150 MB; the rate is their sum."""
+    with serving(program, 12) as broker:
+        producer = Producer({"bootstrap.servers": broker.bootstrap, "queue.buffering.max.messages": 0})
+        for _ in range(150_000):
+            producer.produce(TOPIC, VALUE)
+        assert producer.flush(PATIENCE) == 0
+        return drain(broker, 150_000, count) | {"peak_mib": peak_mib(broker)}
+
+
+def segments(program: str, count: int) -> dict[str, Any]:
+    """87.6 MB in one partition, each segment in an object of its own, replayed from a bucket with 30 ms to the first byte."""
+    bench, listen = os.path.join(os.path.dirname(program), "esker-bench"), f"127.0.0.1:{free_ports(1)[0]}"
+    os.environ.update(AWS_ACCESS_KEY_ID="test", AWS_SECRET_ACCESS_KEY="test")
+    command = [bench, "s3", "--listen", listen, "--first-byte-ms", "30", "--request-mbps", "80"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as bucket:
+        assert bucket.stdout
+        settings = (f"gateway.objects.url={bucket.stdout.readline().strip()}", "gateway.tail-cache=0", "gateway.objects.share-below=0",
+                    "gateway.objects.concurrency=64", "gateway.objects.scrub-interval=0s", "gateway.objects.cache.store.offload-requests=64")
+        try:
+            with serving(program, 1, ("segment.ms=1", "local.retention.ms=0"), settings) as broker:
+                producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 1000, "batch.num.messages": 87_600 // count})
+                for _ in range(count):
+                    for _ in range(87_600 // count):
+                        producer.produce(TOPIC, VALUE)
+                    assert producer.flush(PATIENCE) == 0
+                    time.sleep(0.003)
+
+                def listed() -> list[Any]:
+                    return [json.loads(line) for line in esker(program, broker, "segment", "list", TOPIC, "--json").splitlines()]
+
+                wait_for(lambda: sum(segment["tier"] != "object" for segment in listed()) <= 2)
+                return {"written": len(listed())} | drain(broker, 87_600) | {"peak_mib": peak_mib(broker)}
+        finally:
+            bucket.kill()
+
+
+SCENARIOS = {"connections": (connections, [20, 2_000]), "partitions": (partitions, [100, 10_000]), "groups": (groups, [1, 20]),
+             "segments": (segments, [120, 8_760])}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("esker")
+    parser.add_argument("scenarios", nargs="*", default=list(SCENARIOS), help="default: all")
+    options = parser.parse_args()
+    if unknown := set(options.scenarios) - set(SCENARIOS):
+        parser.error(f"unknown scenario {unknown.pop()}; choose from {', '.join(SCENARIOS)}")
+    files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    for name in options.scenarios:
+        scenario, counts = SCENARIOS[name]
+        for count in counts:
+            print(json.dumps({name: count} | scenario(os.path.abspath(options.esker), count)), flush=True)
+
+
+if __name__ == "__main__":
+    main()

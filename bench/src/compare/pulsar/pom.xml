@@ -1,0 +1,25 @@
+<!-- Apache Pulsar's broker, bookie and client, for comparison. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>esker.bench</groupId>
+  <artifactId>pulsar-broker</artifactId>
+  <version>1</version>
+  <dependencyManagement>
+    <dependencies>
+      <dependency>
+        <groupId>org.apache.pulsar</groupId>
+        <artifactId>pulsar</artifactId>
+        <version>4.2.4</version>
+        <type>pom</type>
+        <scope>import</scope>
+      </dependency>
+    </dependencies>
+  </dependencyManagement>
+  <dependencies>
+    <dependency>
+      <groupId>org.apache.pulsar</groupId>
+      <artifactId>pulsar-broker</artifactId>
+      <version>4.2.4</version>
+    </dependency>
+  </dependencies>
+</project>
