@@ -20,7 +20,7 @@ use super::frames::{FrameError, FrameReader, Patience};
 use super::listener::KafkaDoor;
 use super::login;
 use super::produce;
-use super::send::send;
+use super::send::Outbox;
 use super::session::{Call, Session};
 use super::spread::{SPREAD_MAX, spread};
 use crate::coordinators::transactions::Transactions;
@@ -254,19 +254,26 @@ fn decode(bytes: Bytes, transactions: bool) -> Result<Decoded, Fault> {
     Ok(Decoded { header, request: Some(request), bytes })
 }
 
-async fn answer_requests<W: AsyncWrite + Unpin>(session: &Session, mut inbox: mpsc::Receiver<Owed>, mut stream: W) {
-    let patience = session.gateway().config.kafka.write_timeout.0;
+async fn answer_requests<W: AsyncWrite + Unpin>(session: &Session, mut inbox: mpsc::Receiver<Owed>, stream: W) {
+    let mut outbox = Outbox::new(stream, session.gateway().config.kafka.write_timeout.0);
     let mut fetcher = Fetcher::new(session);
-    while let Some(Owed { correlation_id, call, work, _room, _admission }) = inbox.recv().await {
-        let version = call.version;
+    while let Some(Owed { correlation_id, call, work, _room, _admission }) =
+        outbox.flush_before(inbox.recv()).await.flatten()
+    {
+        let (version, is_produce) = (call.version, matches!(work, Work::Produce(_)));
+        if !is_produce && !outbox.flush().await {
+            return;
+        }
         let (response, version, room) = match work {
             // Its first three fields have the same place in every version.
             Work::Versions => (Response::ApiVersions(apis::unknown_version(session.gateway())), 0, None),
-            Work::Produce(pending) => match charged(session, &call, pending.finish(session, version)).await {
-                produce::Finished::Answer(response) => (Response::Produce(response), version, None),
-                produce::Finished::Nothing => continue,
-                produce::Finished::Failed => return,
-            },
+            Work::Produce(pending) => {
+                match outbox.flush_before(charged(session, &call, pending.finish(session, version))).await {
+                    Some(produce::Finished::Answer(response)) => (Response::Produce(response), version, None),
+                    Some(produce::Finished::Nothing) => continue,
+                    Some(produce::Finished::Failed) | None => break,
+                }
+            }
             Work::Request(request) => {
                 let answering = apis::answer(session, &mut fetcher, &call, request);
                 let (mut response, room) = charged(session, &call, answering).await;
@@ -279,13 +286,14 @@ async fn answer_requests<W: AsyncWrite + Unpin>(session: &Session, mut inbox: mp
             }
         };
         if session.is_over() {
-            return;
+            break;
         }
-        if !send(&mut stream, response.encode(version, correlation_id), patience).await {
+        if !outbox.push(response.encode(version, correlation_id), is_produce).await {
             return;
         }
         drop(room);
     }
+    outbox.flush().await;
 }
 
 /// Whose quota of time is used up is not heard for a while.

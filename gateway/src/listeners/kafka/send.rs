@@ -2,10 +2,13 @@
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
+
+const HELD_MAX: usize = 16 << 10;
 
 /// Buffers that lie one behind the other.
 #[derive(Debug)]
@@ -62,6 +65,43 @@ pub async fn send<W: AsyncWrite + Unpin>(stream: &mut W, parts: Vec<Bytes>, pati
     matches!(tokio::time::timeout(patience, stream.flush()).await, Ok(Ok(())))
 }
 
+/// Holds back small responses while the next one is ready too, so that they share a system call and a packet.
+pub struct Outbox<W> {
+    stream: W,
+    patience: Duration,
+    held: Vec<Bytes>,
+    held_bytes: usize,
+}
+
+impl<W: AsyncWrite + Unpin> Outbox<W> {
+    pub fn new(stream: W, patience: Duration) -> Self {
+        Self { stream, patience, held: Vec::new(), held_bytes: 0 }
+    }
+
+    /// Queues a response, and sends it unless it is small and `may_wait`. False: as for [`send`].
+    pub async fn push(&mut self, parts: Vec<Bytes>, may_wait: bool) -> bool {
+        self.held_bytes += parts.iter().map(Bytes::len).sum::<usize>();
+        self.held.extend(parts);
+        (may_wait && self.held_bytes < HELD_MAX) || self.flush().await
+    }
+
+    /// False: as for [`send`].
+    pub async fn flush(&mut self) -> bool {
+        self.held_bytes = 0;
+        self.held.is_empty() || send(&mut self.stream, std::mem::take(&mut self.held), self.patience).await
+    }
+
+    /// Awaits `work`. If it is not ready at once, the held responses are sent first. None: that failed.
+    pub async fn flush_before<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+        let mut work = std::pin::pin!(work);
+        match futures_util::poll!(&mut work) {
+            Poll::Ready(done) => Some(done),
+            Poll::Pending if self.flush().await => Some(work.await),
+            Poll::Pending => None,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use tokio::io::AsyncReadExt;
@@ -78,6 +118,19 @@ mod tests {
         client.read_to_end(&mut got).await.expect("reads");
         assert!(sending.await.expect("ran"));
         assert_eq!(got, all);
+    }
+
+    #[tokio::test]
+    async fn a_response_is_held_only_while_no_wait_follows() {
+        let mut outbox = Outbox::new(Vec::new(), Duration::from_secs(5));
+        assert!(outbox.push(vec![Bytes::from_static(b"a")], true).await);
+        assert_eq!(outbox.flush_before(async { 1 }).await, Some(1));
+        assert!(outbox.push(vec![Bytes::from_static(b"b")], true).await);
+        assert_eq!(outbox.stream, b"");
+        assert_eq!(outbox.flush_before(tokio::task::yield_now()).await, Some(()));
+        assert_eq!(outbox.stream, b"ab");
+        assert!(outbox.push(vec![vec![0; HELD_MAX].into()], true).await);
+        assert_eq!(outbox.stream.len(), 2 + HELD_MAX);
     }
 
     #[tokio::test]
