@@ -4,7 +4,9 @@
     python3 bench/kafka/cloud_replay.py target/release/esker target/release/esker-bench
 
 Requires confluent-kafka (see requirements.txt). Runs `esker standalone` with default cache settings against `esker-bench s3`. Before each
-replay the broker restarts with an empty cache. Exits with 1 if a target is missed."""
+replay the broker restarts with an empty cache. Exits with 1 if a target is missed.
+
+With --delays, the first topic is replayed with each delay and without any instead; with --kit, by Kafka's Java consumer too."""
 
 import argparse
 import json
@@ -28,6 +30,7 @@ from confluent_kafka.admin import AdminClient, OffsetSpec
 
 # The least rate of a topic, against that of the first width.
 RATIO_MIN = {64: 0.8, 300: 0.6}
+DELAYED_RATIO_MIN = 0.7
 AMPLIFICATION_MAX = 1.15
 SECOND_GETS_MAX = 0.05
 PATIENCE = 600  # seconds
@@ -92,6 +95,10 @@ class Rig:
         """GETs and their bytes since the last call."""
         gets, size = urllib.request.urlopen(f"http://{self.s3}/_reads", data=b"", timeout=60).read().split()
         return int(gets), int(size)
+
+    def set_timing(self, first_byte_ms: int) -> None:
+        mbps = self.options.request_mbps if first_byte_ms else 0
+        urllib.request.urlopen(f"http://{self.s3}/_timing/{first_byte_ms}/{mbps}", data=b"", timeout=60)
 
     def read_ahead(self) -> int:
         metrics = urllib.request.urlopen(f"http://{self.http}/metrics", timeout=60).read().decode()
@@ -183,6 +190,40 @@ def replay(rig: Rig, width: int, records: int, keeps_cache: bool = False) -> Res
     return Result(consumed / seconds / 1e6, gets, fetched / consumed, max(samples), rig.peak_resident())
 
 
+def replay_by_java(rig: Rig, width: int, records: int) -> float:
+    """MB/s with default settings, from the moment at which the consumer has its partitions."""
+    rig.restart()
+    wait_for("the partitions have leaders", lambda: rig.has_leaders(width))
+    command = ["java", "-cp", f"{rig.options.kit}/libs/*", "org.apache.kafka.tools.ConsumerPerformance", "--bootstrap-server", rig.kafka,
+               "--topic", topic(width), "--num-records", str(records), "--group", f"java-{time.time_ns()}"]
+    header, row = subprocess.run(command, check=True, capture_output=True, text=True).stdout.splitlines()[-2:]
+    figures = dict(zip(header.split(", "), row.split(", "), strict=True))
+    assert int(figures["data.consumed.in.nMsg"]) >= records, row
+    return records * rig.options.record_bytes / int(figures["fetch.time.ms"]) / 1e3
+
+
+def measure_delays(rig: Rig) -> list[str]:
+    options, width = rig.options, rig.options.partitions[0]
+    options.partitions, records = [width], options.megabytes * 1_000_000 // options.record_bytes
+    fill(rig, [width], records)
+    clients = {"librdkafka": lambda: replay(rig, width, records).rate}
+    if options.kit:
+        clients["Java"] = lambda: replay_by_java(rig, width, records)
+    print(f"{options.megabytes} MB in {width} partitions, median of {options.rounds} rounds\n")
+    print("| client | first byte, ms | MB/s | against no delay |\n" + "|---" * 4 + "|")
+    missed = []
+    for name, client in clients.items():
+        rates: dict[int, list[float]] = {delay: [] for delay in [0, *options.delays]}
+        for delay in list(rates) * options.rounds:
+            rig.set_timing(delay)
+            rates[delay].append(client())
+        for delay, measured in rates.items():
+            ratio = statistics.median(rate / base for rate, base in zip(measured, rates[0], strict=True))
+            print(f"| {name} | {delay} | {statistics.median(measured):.0f} | {ratio:.2f} |", flush=True)
+            missed += [f"{name} at {delay} ms"] if ratio < DELAYED_RATIO_MIN else []
+    return missed
+
+
 def measure(rig: Rig) -> list[str]:
     """Prints the results. Returns the targets that were missed."""
     options, widths = rig.options, rig.options.partitions
@@ -226,13 +267,15 @@ def main() -> None:
     parser.add_argument("--record-bytes", type=int, default=1000, help="default 1000")
     parser.add_argument("--first-byte-ms", type=int, default=30, help="default 30")
     parser.add_argument("--request-mbps", type=int, default=80, help="MB/s of each request, 0 for unlimited (default 80)")
+    parser.add_argument("--delays", type=int, nargs="+", metavar="MS", help="times to the first byte to compare with no delay")
+    parser.add_argument("--kit", help="with --delays: a directory that kit.sh has filled")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the broker")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="esker-replay-") as directory:
         rig = Rig(options, directory)
         try:
-            missed = measure(rig)
+            missed = measure_delays(rig) if options.delays else measure(rig)
         finally:
             rig.close()
     if missed:

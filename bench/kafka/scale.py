@@ -104,7 +104,8 @@ def drain(broker: Esker, records: int, groups: int = 1) -> dict[str, Any]:
             assert not any(message.error() for message in messages)
             left[consumer] -= len(messages)
     seconds, gigabytes = time.monotonic() - min(assigned), groups * records * len(VALUE) / 1e9
-    result = {"consume_mb_s": round(gigabytes * 1e3 / seconds), "consume_cpu_s_per_gb": round((cpu_seconds(broker) - before) / gigabytes, 1)}
+    cpu = cpu_seconds(broker) - before
+    result = {"consume_mb_s": round(gigabytes * 1e3 / seconds), "consume_cpu_s_per_gb": round(cpu / gigabytes, 1)}
     for consumer in left:
         consumer.close()
     return result
@@ -141,7 +142,8 @@ def segments(program: str, count: int) -> dict[str, Any]:
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as bucket:
         assert bucket.stdout
         settings = (f"gateway.objects.url={bucket.stdout.readline().strip()}", "gateway.tail-cache=0", "gateway.objects.share-below=0",
-                    "gateway.objects.concurrency=64", "gateway.objects.scrub-interval=0s", "gateway.objects.cache.store.offload-requests=64")
+                    "gateway.objects.concurrency=64", "gateway.objects.scrub-interval=0s",
+                    "gateway.objects.cache.store.offload-requests=64")
         try:
             with serving(program, 1, ("segment.ms=1", "local.retention.ms=0"), settings) as broker:
                 producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 1000, "batch.num.messages": 87_600 // count})

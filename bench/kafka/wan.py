@@ -71,7 +71,8 @@ def measure(options: argparse.Namespace, inside: list[str], ca: str, megabytes: 
     native = ["--server", f"{BROKER}:4433", "--ca", ca, "--connections", "1", "--mtu-max", "1452", "--topic", f"t{time.time_ns()}"]
     kafka = ["env", f"LD_LIBRARY_PATH={options.librdkafka}/src", f"{options.librdkafka}/examples/rdkafka_performance", "-b", BROKER,
              "-t", f"k{time.time_ns()}", "-c", records]
-    subprocess.run([*inside, options.esker, "topic", "create", kafka[-3], "--partitions", "4", *native[:4]], check=True, capture_output=True)
+    create = [options.esker, "topic", "create", kafka[-3], "--partitions", "4", *native[:4]]
+    subprocess.run([*inside, *create], check=True, capture_output=True)
     commands = {
         "QUIC produce": [options.bench, "produce", *native, "--records", records, "--record-bytes", "1000", "--producers", "1"],
         "TCP produce": [*kafka, "-P", "-a", "-1", "-s", "1000", "-X", "sticky.partitioning.linger.ms=0"],

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
-use axum::extract::{Request, State};
-use axum::http::{StatusCode, header};
+use axum::extract::{Path, Request, State};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::routing::post;
 use axum::serve::ListenerExt;
 use base64::Engine;
@@ -87,7 +87,11 @@ impl Stub {
         inner.bucket.exists = true;
         let (name, region, met) = (name.to_owned(), region.to_owned(), watch::Sender::new(0));
         let shared = Arc::new(Shared { name, region, state: Mutex::new(inner), met });
-        let router = Router::new().route("/_reads", post(take_reads)).fallback(handle_timed).with_state(shared.clone());
+        let router = Router::new()
+            .route("/_reads", post(take_reads))
+            .route("/_timing/{first_byte_ms}/{mbps}", post(set_timing))
+            .fallback(handle_timed)
+            .with_state(shared.clone());
         let task = tokio::spawn(async move {
             // Ends with the task; an error of accept is retried inside.
             axum::serve(listener, router).await.ok();
@@ -143,7 +147,7 @@ impl Stub {
         std::mem::take(&mut self.shared.state.lock().reads)
     }
 
-    /// For all later requests.
+    /// For all later requests. `POST /_timing/FIRST_BYTE_MS/MB_PER_SECOND` does the same.
     pub fn set_timing(&self, timing: Timing) {
         self.shared.state.lock().timing = timing;
     }
@@ -205,18 +209,23 @@ async fn take_reads(State(shared): State<Arc<Shared>>) -> String {
     format!("{gets} {bytes}\n")
 }
 
+async fn set_timing(State(shared): State<Arc<Shared>>, Path((first_byte_ms, mbps)): Path<(u64, u32)>) {
+    let (first_byte, bytes_per_second) = (Duration::from_millis(first_byte_ms), u64::from(mbps) * 1_000_000);
+    shared.state.lock().timing = Timing { first_byte, bytes_per_second };
+}
+
 async fn handle_timed(State(shared): State<Arc<Shared>>, request: Request) -> Answer {
+    let length = |headers: &HeaderMap| headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse::<u64>().ok();
+    let uploaded = length(request.headers()).unwrap_or(0);
     let answer = handle(shared.clone(), request).await;
     let timing = {
         let mut state = shared.state.lock();
-        let length =
-            answer.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
         if answer.status() == StatusCode::PARTIAL_CONTENT {
-            state.reads = (state.reads.0 + 1, state.reads.1 + length.unwrap_or(0));
+            state.reads = (state.reads.0 + 1, state.reads.1 + length(answer.headers()).unwrap_or(0));
         }
         state.timing
     };
-    timing.apply(answer).await
+    timing.apply(uploaded, answer).await
 }
 
 async fn handle(shared: Arc<Shared>, request: Request) -> Answer {

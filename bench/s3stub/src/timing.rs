@@ -13,14 +13,17 @@ use crate::answer::Answer;
 pub struct Timing {
     /// Before every response.
     pub first_byte: Duration,
-    /// Of each response body. 0: unlimited.
+    /// Of each request body and each response body. 0: unlimited.
     pub bytes_per_second: u64,
 }
 
 impl Timing {
-    pub(crate) async fn apply(self, answer: Answer) -> Answer {
-        if !self.first_byte.is_zero() {
-            tokio::time::sleep(self.first_byte).await;
+    /// `uploaded`: the length of the request's body.
+    pub(crate) async fn apply(self, uploaded: u64, answer: Answer) -> Answer {
+        let upload =
+            Duration::from_micros(uploaded.saturating_mul(1_000_000).checked_div(self.bytes_per_second).unwrap_or(0));
+        if !(self.first_byte + upload).is_zero() {
+            tokio::time::sleep(self.first_byte + upload).await;
         }
         if self.bytes_per_second == 0 {
             return answer;

@@ -50,7 +50,7 @@ impl Default for StoreConfig {
             connect_timeout: Interval::secs(3),
             retry_budget: 64,
             part_bytes: ByteCount::mib(8),
-            parts_in_flight: 2,
+            parts_in_flight: 4,
             foreground_requests: 32,
             replay_requests: 64,
             offload_requests: 8,

@@ -27,7 +27,7 @@ pub struct ObjectsConfig {
     /// File with a secret of at least 32 bytes, the same on all gateways. Recovery points then include the SCRAM credentials,
     /// encrypted with it. Keep a copy outside the cluster for `esker recover`. Empty (default): a restore has no passwords.
     pub credentials_key_file: PathBuf,
-    /// Number of segments that are offloaded concurrently. Each uses one core for compression, and about 40 MiB of
+    /// Number of segments that are offloaded concurrently. Each uses one core for compression, and about 60 MiB of
     /// memory.
     #[schemars(extend("rank" = "operator"))]
     pub concurrency: u32,

@@ -13,6 +13,7 @@ use esker_metadata_core::ObjectPlace;
 use esker_types::entry::CHAIN_START;
 use esker_types::transactions::Aborted;
 use esker_types::{Entry, EntryId, Member, ObjectKey, SegmentId};
+use futures_util::stream::{FuturesOrdered, StreamExt};
 use tokio::task::JoinError;
 
 use super::work::{Failed, Failure, Work};
@@ -21,6 +22,8 @@ use super::work::{Failed, Failure, Work};
 const READ_BYTES: u32 = 1 << 20;
 /// Read back from the bucket at once.
 const VERIFY_BYTES: u64 = 8 << 20;
+/// One request to a cloud bucket carries about 60 MB/s, less than a gateway receives.
+const VERIFY_READS: usize = 4;
 /// An object's end: trailer, directory, and most footers.
 const END_BYTES: u64 = 64 << 10;
 
@@ -143,12 +146,17 @@ impl Work {
         };
         let Ok(mut verifier) = verifier else { return Ok(false) };
         let (mut at, needed) = (if place.key.shared { place.position } else { 0 }, verifier.needs_up_to());
-        while at < needed {
-            let to = needed.min(at + VERIFY_BYTES);
-            let bytes = match to <= size {
-                true => self.near_end(&key, &end, size, at..to).await?,
-                false => return Ok(false),
-            };
+        if needed > size {
+            return Ok(false);
+        }
+        let mut reads = FuturesOrdered::new();
+        loop {
+            while at < needed && reads.len() < VERIFY_READS {
+                let to = needed.min(at + VERIFY_BYTES);
+                reads.push_back(self.near_end(&key, &end, size, at..to));
+                at = to;
+            }
+            let Some(bytes) = reads.next().await.transpose()? else { break };
             let pushed = tokio::task::spawn_blocking(move || {
                 let seen = verifier.push(bytes);
                 (verifier, seen)
@@ -159,7 +167,7 @@ impl Work {
                 tracing::error!(%key, segment = %facts.segment, %error, "an object does not hold its segment");
                 return Ok(false);
             }
-            (verifier, at) = (back, to);
+            verifier = back;
         }
         Ok(verifier.finish().is_ok())
     }

@@ -1,0 +1,66 @@
+#!/usr/bin/env python3
+"""Whether offload to a bucket with cloud timing keeps up with full-speed produce.
+
+    python3 bench/kafka/cloud_offload.py target/release/esker target/release/esker-bench
+
+Runs three bookies and a gateway with default settings against `esker-bench s3`, and prints the offload backlog every 10 seconds.
+The bucket is in memory, so the topic keeps records for 60 seconds. Fails if the backlog gets half that old: expiry would hide its growth.
+"""
+
+import argparse
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from contextlib import ExitStack
+
+RETENTION = 60  # seconds
+# These only bound the memory of the bucket.
+SETTINGS = ["gateway.objects.grave-grace=1s", "gateway.objects.retention-interval=5s"]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("esker")
+    parser.add_argument("bench")
+    parser.add_argument("--seconds", type=int, default=180, help="default 180")
+    options = parser.parse_args()
+    os.environ.update(AWS_ACCESS_KEY_ID="test", AWS_SECRET_ACCESS_KEY="test")
+    with ExitStack() as stack:
+        data = stack.enter_context(tempfile.TemporaryDirectory(prefix="esker-offload-"))
+
+        def start(*arguments: str) -> subprocess.Popen[str]:
+            process = stack.enter_context(subprocess.Popen([options.bench, *arguments], stdout=subprocess.PIPE, text=True))
+            stack.callback(process.terminate)
+            return process
+
+        def first_line(process: subprocess.Popen[str]) -> str:
+            assert process.stdout
+            return process.stdout.readline().strip()
+
+        url = first_line(start("s3", "--first-byte-ms", "30", "--request-mbps", "80"))
+        settings = [f"--set={setting}" for setting in [f"gateway.objects.url={url}", *SETTINGS]]
+        roles = json.loads(first_line(start("cluster", "--json", "--data", data, "--esker", options.esker, *settings)))["roles"]
+        http = next(role["addresses"]["http"] for role in roles if role["role"] == "gateway")
+        producer = start("produce", "--data", data, "--json", "--secs", str(options.seconds), "--config", "local.retention.ms=0",
+                         "--config", f"retention.ms={RETENTION * 1000}", "--config", f"segment.bytes={256 << 20}")
+        began, oldest = time.monotonic(), 0.0
+        while producer.poll() is None:
+            time.sleep(10)
+            text = urllib.request.urlopen(f"http://{http}/metrics", timeout=60).read().decode()
+            metrics = {name: float(value) for name, value in re.findall(r"^esker_gateway_(\w+) (\S+)$", text, re.M)}
+            oldest = max(oldest, metrics["offload_backlog_age_seconds"])
+            print(f"{time.monotonic() - began:4.0f} s: backlog {metrics['offload_backlog_bytes'] / 1e6:5.0f} MB, "
+                  f"{metrics['offload_backlog_age_seconds']:3.0f} s old; {metrics['offloaded_bytes_total'] / 1e6:.0f} MB uploaded; "
+                  f"producers throttled for {metrics['throttled_milliseconds_total']:.0f} ms", flush=True)
+        print(f"produced {json.loads(first_line(producer))['produce']['megabytes_per_second']:.0f} MB/s")
+    if oldest > RETENTION / 2:
+        sys.exit(f"the backlog was {oldest:.0f} s old")
+
+
+if __name__ == "__main__":
+    main()
