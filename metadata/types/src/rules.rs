@@ -148,6 +148,42 @@ pub enum Rule {
     PurgeNamesDeletion,
     /// R57: retention is paused while a deleted topic is in its grace period.
     TrashPausesRetention,
+    /// S1: only the holder of a lease acks its records.
+    QueueAckNeedsLease,
+    /// S2: an ack is answered when it is committed.
+    QueueAckAfterCommit,
+    /// S3: after an append with an unknown outcome, the state log is read up to a barrier.
+    QueueLoadsToBarrier,
+    /// S4: `read_committed` subscriptions and timers stop at the last stable offset.
+    QueueStopsAtStable,
+    /// S5: `next` passes a record in the append that lists it as unacked.
+    QueueNextWithUnacked,
+    /// S6: after a load, the unacked records of a key come before its others.
+    QueueLoadKeepsOrder,
+    /// S7: a nack revokes the later leases on its key.
+    QueueNackRevokes,
+    /// S8: a forward intent is committed before it is sent.
+    QueueIntentCommitted,
+    /// S8: a new leader repeats a forward intent unchanged.
+    QueueIntentRepeated,
+    /// S9: a forwarded record is acked after its copy is committed.
+    QueueAckAfterCopy,
+    /// S10: timers leave the state in the append that names their committed index block.
+    TimerBlockCommitted,
+    /// S11: a timer fires only after the log was read as far as it went at the timer's time.
+    TimerReadsFirst,
+    /// S12: a lease that was loaded from the log has a deadline.
+    QueueLeaseHasDeadline,
+    /// S13: a busy key does not stop the reader.
+    QueueBusyKeySkipped,
+    /// S14: retention waits until the subscriptions are loaded.
+    QueueRetentionWaits,
+    /// S15: a key moves to another consumer only after its acks are committed.
+    QueueKeyAfterCommit,
+    /// S16: an offset without a record counts as acked.
+    QueueGapIsAcked,
+    /// S17: a subscription whose state was lost restarts at its start, not at the end of the log.
+    QueueLossRestarts,
     /// R14: copies that have no record are set aside, and too many of them stop the collection.
     OrphansKept,
     /// I9: after a restore no ordinal of a segment is given out that the lost past may have used.

@@ -38,6 +38,22 @@ impl Marker {
 }
 
 impl Batch {
+    /// A control batch outside any transaction. Clients skip a `kind` that they do not know.
+    pub fn control(kind: i16, wall_ms: i64, value: &[u8]) -> Self {
+        let mut builder = BatchBuilder::new(Compression::None, value.len() + 32);
+        builder.push(wall_ms, Some(&[VERSION, kind.to_be_bytes()].concat()), Some(value), &[]);
+        let mut batch = builder.build(None);
+        batch.edit(|bytes| patch::add_attributes(bytes, CONTROL));
+        batch
+    }
+
+    /// The value of a batch that [`Batch::control`] built with this `kind`.
+    pub fn control_value(&self, kind: i16) -> Option<Bytes> {
+        let records = self.header().is_control().then(|| self.records(DecodeLimits::default()));
+        let record = records?.ok()?.next()?.ok()?;
+        record.value.filter(|_| record.key.is_some_and(|key| key[..] == [VERSION, kind.to_be_bytes()].concat()))
+    }
+
     /// None: it holds records of a producer, or something that this build knows nothing of.
     pub fn marker(&self) -> Option<Marker> {
         if !self.header().is_control() {
