@@ -24,11 +24,15 @@ pub struct Mirrored {
     pub(super) end: Offset,
     pub(super) batches: Vec<(Batch, Origin)>,
     pub(super) log_start: Offset,
+    pub(super) stream: u64,
+    pub(super) is_first: bool,
 }
 
 impl Mirrored {
     /// Checks CRCs, sizes and offsets. The rules for producers' batches do not apply: the source has accepted these.
-    pub fn check(request: &MirrorAppend, payload: Bytes) -> Result<Self, Refusal> {
+    ///
+    /// `stream` is unique among this leader's streams. `is_first`: the stream has not sent an append before.
+    pub fn check(request: &MirrorAppend, payload: Bytes, stream: u64, is_first: bool) -> Result<Self, Refusal> {
         let (expected_end, end) = (request.expected_end, request.end);
         if expected_end < 0 || !(expected_end..=END_MAX).contains(&end) || end - expected_end > SPAN_MAX {
             let reason = format!("offsets {expected_end} to {end}: they must ascend, by at most 2^44, up to 2^62");
@@ -60,7 +64,7 @@ impl Mirrored {
         }
         match aborted.next() {
             Some(offset) => invalid(format!("offset {offset} is listed as aborted, but no batch begins there")),
-            None => Ok(Self { expected_end, end, batches, log_start: request.log_start.min(end) }),
+            None => Ok(Self { expected_end, end, batches, log_start: request.log_start.min(end), stream, is_first }),
         }
     }
 

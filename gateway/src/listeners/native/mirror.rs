@@ -25,6 +25,11 @@ use crate::write::mirror;
 /// Write, as for a producer, and Alter: a mirror also chooses offsets and moves the log start.
 type Permissions = [Standing; 2];
 
+struct Stream {
+    id: u64,
+    has_appended: bool,
+}
+
 pub async fn serve(
     client: &Client,
     open: Frame,
@@ -75,6 +80,7 @@ async fn take_requests(
     failed: &AtomicBool,
 ) -> Result<(), StreamError> {
     let mut news = handle.follow();
+    let mut stream = Stream { id: handle.mirror_streams.fetch_add(1, Ordering::Relaxed), has_appended: false };
     let last = loop {
         // Cancel-safe: a half-read frame stays in the reader.
         let received = tokio::select! {
@@ -87,7 +93,7 @@ async fn take_requests(
         let Some(Received { frame, room }) = received else { return Ok(()) };
         let submitted = match failed.load(Ordering::Acquire) {
             true => Err(earlier_failed()),
-            false => submit(client, handle, &frame, [&mut write, &mut alter]).await,
+            false => submit(client, handle, &frame, &mut stream, [&mut write, &mut alter]).await,
         };
         drop(room);
         match submitted {
@@ -111,6 +117,7 @@ async fn submit(
     client: &Client,
     handle: &Arc<Handle>,
     frame: &Frame,
+    stream: &mut Stream,
     permissions: [&mut Standing; 2],
 ) -> Result<Pending, ErrorInfo> {
     let (gateway, arrived) = (&client.gateway, Instant::now());
@@ -118,12 +125,13 @@ async fn submit(
         return Err(ErrorInfo::new(ErrorCode::InvalidRequest, format!("opcode {} on a Mirror stream", frame.opcode)));
     }
     let request: MirrorAppend = frame.decode_control().map_err(malformed)?;
-    let mirrored = Mirrored::check(&request, frame.payload_bytes());
+    let mirrored = Mirrored::check(&request, frame.payload_bytes(), stream.id, !stream.has_appended);
     let mirrored = mirrored.map_err(|refusal| ErrorInfo::new(refusal.code, refusal.reason))?;
     client.quota.admit(QuotaKind::ProduceBytes, mirrored.bytes()).await;
     permissions.into_iter().try_for_each(Standing::check)?;
     MirrorReport::update(&mut handle.mirror_report.lock(), gateway.clock.now(), &request);
     let end = (!mirrored.is_report()).then_some(request.end);
+    stream.has_appended |= end.is_some();
     let submitted = mirror::submit(&gateway.write, handle, mirrored).await?;
     Ok(Pending::mirrored(frame.request_id, submitted, end, arrived))
 }

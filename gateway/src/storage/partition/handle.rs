@@ -40,6 +40,8 @@ pub struct Handle {
     pub before_loss: Mutex<HashMap<u64, Arc<Transactions>>>,
     /// None: no mirror has sent a request to this leader.
     pub mirror_report: Mutex<Option<Box<MirrorReport>>>,
+    /// Mirror streams that were opened so far.
+    pub mirror_streams: AtomicU64,
 }
 
 /// What readers and producers wait for. Moves forward only.
@@ -87,6 +89,7 @@ impl Handle {
             counters: OnceLock::new(),
             before_loss: Mutex::default(),
             mirror_report: Mutex::default(),
+            mirror_streams: AtomicU64::new(0),
         }
     }
 

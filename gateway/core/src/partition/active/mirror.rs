@@ -16,6 +16,8 @@ use crate::partition::mirrored::Mirrored;
 pub(super) struct Mirroring {
     /// The source's log start, at most the end of what was taken. Ours follows it.
     log_start: Offset,
+    /// The stream of the last mirrored batch, and where that batch ends.
+    last: Option<(u64, Offset)>,
     /// One command at a time. The record shows its outcome.
     proposal: Option<Tag>,
     pause_until: Option<Time>,
@@ -57,6 +59,7 @@ impl<R: Rules> Active<R> {
         if mirrored.is_report() {
             common.complete(ticket, self.pipeline.high_watermark(), false);
         } else if !self.refuse_if_full(common, ticket) {
+            self.mirroring.last = Some((mirrored.stream, mirrored.end));
             self.pipeline.take_mirrored(now, ticket, mirrored);
             self.pump(now, common);
         }
@@ -80,6 +83,10 @@ impl<R: Rules> Active<R> {
         let (next, expected) = (self.pipeline.next_offset(), mirrored.expected_end);
         if expected < next || (expected > next && R::holds(Rule::MirrorNamesEnd)) {
             return refuse(ErrorCode::Precondition, format!("the log ends at offset {next}, not at {expected}"));
+        }
+        // A mirror has compared only what lay before its stream's first append. Another one may have copied another history (M6).
+        if !mirrored.is_first && self.mirroring.last != Some((mirrored.stream, next)) {
+            return refuse(ErrorCode::Precondition, format!("another writer has appended below offset {next}"));
         }
         Ok(())
     }
