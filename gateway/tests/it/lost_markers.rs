@@ -19,7 +19,7 @@ const SINGLE: Quorum = Quorum { write: 1, ack: 1 };
 const JUMP: i64 = 1 << 40;
 
 /// `url`: of the bucket, empty for none.
-async fn start_gateways(world: &mut World, url: &str, fold_segments: u32) -> Client {
+pub async fn start_gateways(world: &mut World, url: &str, fold_segments: u32) -> Client {
     for name in GATEWAYS {
         let change = |config: &mut esker_gateway::Config| {
             config.objects.url = url.to_owned();
@@ -32,7 +32,7 @@ async fn start_gateways(world: &mut World, url: &str, fold_segments: u32) -> Cli
     world.client(&GATEWAYS).await
 }
 
-fn partition(world: &World) -> PartitionInfo {
+pub fn partition(world: &World) -> PartitionInfo {
     world.store.inspect(|state| state.partition_info(state.partition_of(TOPIC, 0)?.id)).expect("the topic exists")
 }
 
@@ -60,7 +60,7 @@ async fn expect_committed(world: &World, client: &Client, expected: &[&str]) {
 }
 
 /// Waits until the closed segments are offloaded, loses every node, and restores the cluster from the bucket.
-async fn restore(mut world: World, url: &str, incarnation: u8) -> World {
+pub async fn restore(mut world: World, url: &str, incarnation: u8) -> World {
     eventually(async || partition(&world).chain.iter().all(|row| row.object.is_some())).await;
     kill_gateways(&mut world);
     let store = Store::open(url, StoreConfig::default(), StoreMetrics::default()).expect("opens");

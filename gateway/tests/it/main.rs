@@ -38,6 +38,7 @@ mod kafka_topics;
 mod kafka_transactions;
 mod kafka_transactions_fuzz;
 mod lost_markers;
+mod mirror;
 mod moves;
 mod native_identity;
 mod native_login;

@@ -1,6 +1,7 @@
 mod bookie;
 mod chaos;
 mod desk;
+mod mirror;
 mod retention;
 mod steps;
 mod transactions;

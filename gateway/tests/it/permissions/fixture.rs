@@ -2,6 +2,7 @@
 
 use esker_gateway::Rights;
 use esker_kafka::*;
+use esker_metadata_core::mirror::{MirrorChange, MirrorSource, MirrorState, SetMirror};
 use esker_metadata_core::rights::{
     Acl, AclFilter, CLUSTER_NAME, Operation, Pattern, Permission as Allow, ResourceKind,
 };
@@ -13,6 +14,7 @@ use esker_wire::batch::Compression;
 
 use super::kafka::{self, error_of};
 use super::{KINDS, Permission, kafka_groups};
+use crate::consumers::eventually;
 use crate::hostile::Raw;
 use crate::kafka_client::{Kafka, batch, produce_of};
 use crate::world::{World, within};
@@ -26,6 +28,8 @@ pub enum Setup {
     Topic,
     /// The topic is deleted and in its grace period.
     Deleted,
+    /// The topic is a mirror, in state `Following`.
+    Mirror,
     /// The group has a committed offset and no members.
     Offsets,
     ClassicMember,
@@ -126,6 +130,14 @@ impl Cluster {
             Setup::Deleted => {
                 let applied = self.world.store.apply(vec![TrashTopic { topic: TopicId(f.topic_id.0) }.into()]);
                 within(self.world.gateways[GATEWAY].view.reached(applied.revision)).await;
+            }
+            Setup::Mirror => {
+                let source = Some(MirrorSource { cluster: "source".to_owned(), topic: None });
+                let change =
+                    MirrorChange { topic: TopicId(f.topic_id.0), from: None, to: Some(MirrorState::Following), source };
+                self.world.store.apply(vec![SetMirror { changes: vec![change], validate_only: false }.into()]);
+                let (admin, topic) = (self.world.client(&[GATEWAY]).await.admin(), f.topic());
+                eventually(async || admin.describe_mirror(&topic, 0).await.is_ok_and(|leader| leader.state != 0)).await;
             }
             Setup::Offsets => _ = self.must(8, kafka_groups::commit(&f)).await,
             Setup::ClassicMember => {

@@ -58,9 +58,9 @@ fn opcodes() -> impl Iterator<Item = (&'static str, u16)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_native_call_needs_exactly_the_acls_of_its_kafka_counterpart() {
-    // These two are frames within a stream that PRODUCE_OPEN or READ_OPEN has authorized.
-    let served = opcodes().filter(|(_, opcode)| ![op::PRODUCE, op::READ_BATCHES].contains(opcode));
-    let rows = [topic_rows(), group_rows(), cluster_rows()].into_iter().flatten().collect();
+    // These are frames within a stream that its first frame has authorized.
+    let served = opcodes().filter(|(_, opcode)| ![op::PRODUCE, op::MIRROR_APPEND, op::READ_BATCHES].contains(opcode));
+    let rows = [topic_rows(), mirror_rows(), group_rows(), cluster_rows()].into_iter().flatten().collect();
     check::<NativeApi>(&mut Cluster::start().await, rows, served.map(|(name, _)| name.to_owned()).collect()).await;
 }
 
@@ -134,6 +134,36 @@ fn topic_rows() -> Vec<Row<Frame>> {
         }),
         row("Delete:Topic", Topic, |f| {
             call(op::CALL_DELETE_RECORDS, DeleteRecords { partition: partition(f), before_offset: 1 })
+        }),
+    ]
+}
+
+fn mirror_open(opcode: u16, f: &Fixture) -> Frame {
+    let mut open = MirrorOpen::default();
+    open.partition = partition(f);
+    call(opcode, open)
+}
+
+fn mirror_rows() -> Vec<Row<Frame>> {
+    use Setup::{Mirror, Nothing};
+    vec![
+        row("Write:Topic Alter:Topic", Mirror, |f| mirror_open(op::MIRROR_OPEN, f)),
+        row("Describe:Topic", Mirror, |f| mirror_open(op::CALL_DESCRIBE_MIRROR, f)),
+        row("Describe:Topic", Mirror, |_| call(op::CALL_LIST_MIRRORS, ListMirrors::default())).shows(Fixture::topic),
+        row("Create:Topic|Create:Cluster Alter:Topic", Nothing, |f| {
+            let mut create = CreateMirror::default();
+            (create.name, create.partitions, create.source) = (f.topic(), 1, Some(MirrorSource::new("source", &[])));
+            call(op::CALL_CREATE_MIRROR, create)
+        }),
+        row("Alter:Topic", Mirror, |f| {
+            let mut set = SetMirror::default();
+            set.changes.push(MirrorChange::new(f.topic(), &[], MirrorState::Following, MirrorState::Promoted));
+            call(op::CALL_SET_MIRROR, set)
+        }),
+        row("Read:Group Read:Topic", Mirror, |f| {
+            let mut copy = MirrorOffsets::default();
+            (copy.group, copy.offsets) = (f.group(), vec![MirrorOffset::new(f.topic(), 0, 1, "")]);
+            call(op::CALL_MIRROR_OFFSETS, copy)
         }),
     ]
 }

@@ -11,6 +11,7 @@ mod copies;
 mod format;
 mod groups;
 mod isolation;
+mod mirror;
 mod nodes;
 mod objects;
 mod ownership;
