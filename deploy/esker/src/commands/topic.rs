@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use esker_client::Error;
-use esker_client::native::{TopicInfo, Usage, UsageBy, UsageRow};
+use esker_client::native::{MirrorTopic, TopicInfo, Usage, UsageBy, UsageRow};
 use serde_json::json;
 
 use super::{connect, parse, table, top};
@@ -46,7 +46,11 @@ pub async fn run(command: Topic) -> Result<()> {
             let metadata = client.admin().metadata(&[], false).await?;
             let topic = client.admin().describe_topic(&name).await?;
             let owner = |id: u64| metadata.gateways.iter().find(|g| g.id == id).map_or("nobody", |g| g.name.as_str());
-            describe(&topic, owner, output.json);
+            let mirror = match client.admin().mirror(&name).await {
+                Err(error) if top::is_older(&error) => None,
+                mirror => mirror?,
+            };
+            describe(&topic, mirror.as_ref(), owner, output.json);
         }
         Topic::Alter { name, partitions, settings, dry_run, connect } => {
             if partitions.is_none() && settings.is_empty() {
@@ -138,7 +142,8 @@ fn list(topics: &[TopicInfo], usage: BTreeMap<String, UsageRow>, sort: Order, js
     );
 }
 
-fn describe<'a>(topic: &TopicInfo, owner: impl Fn(u64) -> &'a str, json: bool) {
+fn describe<'a>(topic: &TopicInfo, mirror: Option<&MirrorTopic>, owner: impl Fn(u64) -> &'a str, json: bool) {
+    let mirrored_to = |index: u32| mirror?.mirrored_to.get(index as usize).copied().filter(|end| *end >= 0);
     let settings: serde_json::Map<String, serde_json::Value> =
         topic.settings.iter().map(|pair| (pair.key.clone(), pair.value.clone().into())).collect();
     if json {
@@ -147,25 +152,39 @@ fn describe<'a>(topic: &TopicInfo, owner: impl Fn(u64) -> &'a str, json: bool) {
                 "segments": p.segments })
         };
         let partitions: Vec<_> = topic.partitions.iter().map(partition).collect();
-        println!("{}", json!({ "name": topic.name, "id": id(topic), "settings": settings, "partitions": partitions }));
+        let mut document =
+            json!({ "name": topic.name, "id": id(topic), "settings": settings, "partitions": partitions });
+        if let Some(mirror) = mirror {
+            let ends: Vec<_> = topic.partitions.iter().map(|p| mirrored_to(p.index)).collect();
+            document["mirror"] = json!({ "state": mirror.state().name(), "source_cluster": mirror.source.cluster_id,
+                "since_ms": mirror.since_ms, "mirrored_to": ends });
+        }
+        println!("{document}");
         return;
     }
     println!("{} ({})", topic.name, id(topic));
+    if let Some(mirror) = mirror {
+        let (state, since) = (mirror.state().name(), table::moment(mirror.since_ms));
+        println!("  mirror of cluster {}: {state} since {since}", mirror.source.cluster_id);
+    }
     for pair in &topic.settings {
         println!("  {} = {}", pair.key, pair.value);
     }
     let row = |p: &esker_wire::native::PartitionInfo| {
-        [
+        let mut cells = vec![
             p.index.to_string(),
             owner(p.owner).to_owned(),
             p.epoch.to_string(),
             p.log_start.to_string(),
             p.segments.to_string(),
-        ]
-        .to_vec()
+        ];
+        cells.extend(mirror.map(|_| mirrored_to(p.index).map_or_else(|| "-".to_owned(), |end| end.to_string())));
+        cells
     };
     let rows: Vec<_> = topic.partitions.iter().map(row).collect();
-    table::print(&["PARTITION", "OWNER", "EPOCH", "LOG START", "SEGMENTS"], &rows);
+    let mut header = vec!["PARTITION", "OWNER", "EPOCH", "LOG START", "SEGMENTS"];
+    header.extend(mirror.map(|_| "MIRRORED TO"));
+    table::print(&header, &rows);
 }
 
 fn id(topic: &TopicInfo) -> String {

@@ -4,7 +4,9 @@ use askama::Template;
 use axum::Extension;
 use axum::extract::Path;
 use axum::response::Response;
-use esker_client::native::{GatewayInfo, KeyValue, Metadata, PartitionInfo, SegmentInfo, TopicInfo};
+use esker_client::native::{
+    GatewayInfo, KeyValue, Metadata, MirrorPartition, MirrorTopic, PartitionInfo, SegmentInfo, TopicInfo,
+};
 use esker_client::{Admin, Start};
 use futures_util::{StreamExt, stream};
 use serde::Deserialize;
@@ -15,7 +17,7 @@ use crate::caller::Caller;
 use crate::draw::segments::{Bar, bars};
 use crate::form::{Form, Params};
 use crate::segments::newest;
-use crate::text::link;
+use crate::text::{link, number};
 use crate::trouble::Trouble;
 
 const PARTITIONS_MAX: usize = 100;
@@ -36,12 +38,20 @@ struct Topic {
     top: Top,
     name: String,
     partitions: u32,
+    /// Set if the topic is or was a mirror.
+    mirror: Option<Mirror>,
     settings: Vec<KeyValue>,
     rows: Vec<Row>,
     pager: Pager,
     picked: Picked,
     /// Who could serve the picked partition.
     others: Vec<String>,
+}
+
+struct Mirror {
+    topic: MirrorTopic,
+    /// The picked partition, if its leader responds.
+    leader: Option<MirrorPartition>,
 }
 
 struct Row {
@@ -69,15 +79,18 @@ pub async fn show(caller: Caller, Path(name): Path<String>, Params(asked): Param
     let pager = Pager::new(asked.page.max(1), topic.partitions.len(), PARTITIONS_MAX);
     let shown = pager.cut(&topic.partitions, PARTITIONS_MAX);
     let rows: Vec<_> = shown.iter().map(|partition| row(&admin, &name, partition, &gateways)).collect();
-    let (rows, picked) =
-        tokio::join!(stream::iter(rows).buffered(32).collect(), pick(&admin, &topic, index, &gateways));
+    let (rows, picked, mirror) = tokio::join!(
+        stream::iter(rows).buffered(32).collect(),
+        pick(&admin, &topic, index, &gateways),
+        mirror(&admin, &name, index)
+    );
     let picked = picked?;
     let could =
         |gateway: &&GatewayInfo| gateway.live && !gateway.draining && Some(&gateway.name) != picked.owner.as_ref();
     let others = gateways.iter().filter(could).map(|gateway| gateway.name.clone()).collect();
     let top = Top::of(&caller, "topics").await;
     let partitions = topic.partition_count;
-    render(&Topic { top, name, partitions, settings: topic.settings, rows, pager, picked, others })
+    render(&Topic { top, name, partitions, mirror, settings: topic.settings, rows, pager, picked, others })
 }
 
 /// What somebody sees who has chosen no partition.
@@ -107,6 +120,28 @@ async fn row(admin: &Admin, topic: &str, partition: &PartitionInfo, gateways: &[
     };
     let ends = ends.ok().and_then(Result::ok).map(|ends| (ends.log_start, ends.high_watermark));
     Row { index, owner, ends, segments: partition.segments }
+}
+
+async fn mirror(admin: &Admin, name: &str, index: u32) -> Option<Mirror> {
+    let topic = tokio::time::timeout(ENDS, admin.mirror(name)).await.ok()?.ok()??;
+    let leader = tokio::time::timeout(ENDS, admin.describe_mirror(name, index)).await;
+    Some(Mirror { topic, leader: leader.ok().and_then(Result::ok) })
+}
+
+impl Mirror {
+    /// The state of the picked partition, as the end of a sentence.
+    fn progress(&self) -> String {
+        let Some(leader) = &self.leader else { return "its leader does not respond".to_owned() };
+        match (leader.mirrored_to, leader.source_end) {
+            (Some(end), _) => format!("the records below offset {} were mirrored", number(end)),
+            _ if !leader.stopped.is_empty() => format!("stopped: {}", leader.stopped),
+            (None, Some(end)) => {
+                let (lag, ago) = (end.saturating_sub(leader.end).max(0), leader.reported_ms_ago() / 1_000);
+                format!("{} offsets behind the source, as reported {ago} s ago", number(lag))
+            }
+            (None, None) => "no mirror has reported to its leader".to_owned(),
+        }
+    }
 }
 
 async fn pick(admin: &Admin, topic: &TopicInfo, index: u32, gateways: &[GatewayInfo]) -> Result<Picked, Trouble> {
@@ -182,10 +217,13 @@ mod tests {
         let evil = || "<img src=x onerror=alert(1)>\"'".to_owned();
         let owner = Some(evil());
         let segment = SegmentInfo { bookies: vec![evil()], ..SegmentInfo::default() };
+        let (mut topic, mut leader) = (MirrorTopic::default(), MirrorPartition::default());
+        (topic.source.cluster_id, leader.stopped) = (evil(), evil());
         let page = Topic {
             top: Top { page: "topics", health: Health::new("ok", evil()), user: Some(evil()), token: evil() },
             name: evil(),
             partitions: 1,
+            mirror: Some(Mirror { topic, leader: Some(leader) }),
             settings: vec![KeyValue::new(evil(), evil())],
             rows: vec![Row { index: 0, owner: owner.clone(), ends: None, segments: 1 }],
             pager: Pager::new(1, 1, PARTITIONS_MAX),
@@ -199,7 +237,7 @@ mod tests {
             others: vec![evil()],
         };
         let html = page.render().expect("a page");
-        assert!(html.matches("&lt;img src=x onerror=alert(1)&gt;&quot;&#39;").count() >= 10);
+        assert!(html.matches("&lt;img src=x onerror=alert(1)&gt;&quot;&#39;").count() >= 12);
         assert!(!html.contains("<img src=x") && !html.contains("alert(1)>"));
     }
 }
