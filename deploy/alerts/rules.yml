@@ -63,3 +63,52 @@ groups:
           summary: 'Esker{{ with $labels.cluster }} {{ . }}{{ end }}: no node can be scraped'
           description: Run `esker cluster check`, then check Prometheus' targets.
           runbook_url: 'RUNBOOKS.md#not-scraped'
+
+  # From the metrics of `esker mirror run`.
+  - name: esker-mirror
+    rules:
+      # A backfill that makes progress does not fire.
+      - alert: EskerMirrorLagging
+        expr: >-
+          max by (cluster, topic) (esker_mirror_lag_seconds) > 300
+          unless max by (cluster, topic) (esker_mirror_lag_seconds) < max by (cluster, topic) (esker_mirror_lag_seconds offset 5m)
+        for: 15m
+        labels: {severity: warn}
+        annotations:
+          summary: 'Esker{{ with $labels.cluster }} {{ . }}{{ end }}: the mirror of {{ $labels.topic }} is not catching up'
+          description: Run `esker mirror status`.
+          runbook_url: 'mirror-topics.md#mirror-lagging'
+
+      - alert: EskerMirrorSourceDown
+        expr: esker_mirror_source_up == 0
+        for: 2m
+        labels: {severity: warn}
+        annotations:
+          summary: 'Esker{{ with $labels.cluster }} {{ . }}{{ end }}: the mirror at {{ $labels.instance }} cannot reach its source'
+          description: Run `esker mirror check`.
+          runbook_url: 'mirror-topics.md#mirror-source-down'
+
+      - alert: EskerMirrorSkippedRecords
+        expr: sum by (cluster) (increase(esker_mirror_skipped_offsets_total[1h])) > 0
+        labels: {severity: warn}
+        annotations:
+          summary: 'Esker{{ with $labels.cluster }} {{ . }}{{ end }}: the source deleted records before they were mirrored'
+          description: Raise retention.ms at the source.
+          runbook_url: 'mirror-topics.md#mirror-skipped-records'
+
+      - alert: EskerMirrorSyncFailing
+        expr: sum by (cluster, kind) (increase(esker_mirror_sync_errors_total[5m])) > 0
+        for: 15m
+        labels: {severity: warn}
+        annotations:
+          summary: 'Esker{{ with $labels.cluster }} {{ . }}{{ end }}: the mirror cannot copy {{ $labels.kind }}'
+          description: Read the log of `esker mirror run`.
+          runbook_url: 'mirror-topics.md#mirror-sync-failing'
+
+      - alert: EskerMirrorSourceWritten
+        expr: max by (cluster, topic) (esker_mirror_source_records_after_promotion) > 0
+        labels: {severity: page}
+        annotations:
+          summary: 'Esker{{ with $labels.cluster }} {{ . }}{{ end }}: {{ $labels.topic }} was written at the source after its promotion'
+          description: Find the producer, and restart it with the address of Esker.
+          runbook_url: 'mirror-topics.md#source-written-after-promotion'

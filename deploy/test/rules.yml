@@ -106,3 +106,28 @@ tests:
               summary: 'Esker: no node can be scraped'
               description: Run `esker cluster check`, then check Prometheus' targets.
               runbook_url: RUNBOOKS.md#not-scraped
+
+  - name: a mirror that falls behind warns, a backfill does not, and a write after the promotion pages
+    interval: 1m
+    input_series:
+      - {series: 'esker_mirror_lag_seconds{topic="stalled"}', values: '400+60x30'}
+      - {series: 'esker_mirror_lag_seconds{topic="backfill"}', values: '90000-600x30'}
+      - {series: 'esker_mirror_source_records_after_promotion{topic="orders"}', values: '0 3x29'}
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: EskerMirrorLagging
+        exp_alerts:
+          - exp_labels: {severity: warn, topic: stalled}
+            exp_annotations:
+              summary: 'Esker: the mirror of stalled is not catching up'
+              description: Run `esker mirror status`.
+              runbook_url: mirror-topics.md#mirror-lagging
+      - {eval_time: 0s, alertname: EskerMirrorSourceWritten}
+      - eval_time: 2m
+        alertname: EskerMirrorSourceWritten
+        exp_alerts:
+          - exp_labels: {severity: page, topic: orders}
+            exp_annotations:
+              summary: 'Esker: orders was written at the source after its promotion'
+              description: Find the producer, and restart it with the address of Esker.
+              runbook_url: mirror-topics.md#source-written-after-promotion

@@ -74,6 +74,15 @@ admin:
   extraVolumes: []
   extraVolumeMounts: []
 
+# One `esker mirror run` Deployment for each source cluster: deploy/docs/mirror-topics.md. For example:
+#   old:
+#     config: { source: "kafka-1:9092", topics: [orders-*] }   # the keys of the mirror's file
+#     replicas: 1
+#     secret: old-kafka   # mounted at /etc/esker/secret
+#     user: mirror        # with gateway.login; the password is the Secret's key `esker-password`
+#     resources: {}
+mirrors: {}
+
 # What topics are made with. Decided at the cluster's birth.
 topics: { partitions: 1, autoCreate: false }
 

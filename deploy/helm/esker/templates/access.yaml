@@ -23,7 +23,7 @@ spec:
       app.kubernetes.io/name: esker
       app.kubernetes.io/instance: {{ .Release.Name }}
     matchExpressions:
-      - { key: app.kubernetes.io/component, operator: In, values: [metadata, bookie, gateway] }
+      - { key: app.kubernetes.io/component, operator: In, values: [metadata, bookie, gateway, mirror] }
   podMetricsEndpoints:
     - port: http
       # As deploy/alerts and deploy/grafana know them.
