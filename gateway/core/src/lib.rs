@@ -8,6 +8,7 @@ pub mod ends;
 pub mod fading;
 pub mod groups;
 pub mod machine;
+pub mod mirror;
 pub mod partition;
 pub mod pattern;
 pub mod producers;
