@@ -6,3 +6,13 @@
 pub mod batch;
 pub mod native;
 pub mod scram;
+
+/// A struct literal for a `#[non_exhaustive]` message. Other fields have their defaults.
+#[macro_export]
+macro_rules! message {
+    ($type:ident { $($field:ident: $value:expr),* $(,)? }) => {{
+        let mut message = $type::default();
+        $(message.$field = $value;)*
+        message
+    }};
+}

@@ -1,0 +1,170 @@
+//! Managing subscriptions. A gateway of an older version returns `UnknownOpcode`.
+
+use std::time::Duration;
+
+use esker_types::Offset;
+use esker_types::opcode::client as op;
+use esker_wire::message;
+use esker_wire::native::{
+    AlterSubscription, CreateSubscription, CreatedSubscription, GetSubscriptionStatus, KeyValue, ListSubscriptions,
+    ListedSubscriptions, SkippedRecords, SubscriptionInfo, SubscriptionName, SubscriptionPartition,
+    SubscriptionRecords, SubscriptionStatus,
+};
+
+use crate::admin::Admin;
+use crate::call::Call;
+use crate::error::Error;
+use crate::reader::Start;
+
+/// The gateway asks the leaders of all partitions, and waits for those that are loading.
+const SLOW_TRY: Duration = Duration::from_secs(15);
+pub(crate) const POLL: Duration = Duration::from_millis(100);
+
+/// The sum of a subscription's partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// Unacknowledged records, including those in flight.
+    pub records: u64,
+    pub in_flight: u64,
+    /// Of the partition that has the most.
+    pub consumers: u32,
+    /// Age of the oldest unacknowledged record; 0 if there is none.
+    pub oldest_age_ms: u64,
+}
+
+impl Backlog {
+    /// None if a partition is unavailable.
+    pub fn of(partitions: &[SubscriptionPartition]) -> Option<Self> {
+        partitions.iter().try_fold(Self::default(), |sum, p| {
+            p.is_available().then_some(Self {
+                records: sum.records.saturating_add(p.backlog),
+                in_flight: sum.in_flight.saturating_add(p.in_flight),
+                consumers: sum.consumers.max(p.consumers),
+                oldest_age_ms: sum.oldest_age_ms.max(p.oldest_age_ms),
+            })
+        })
+    }
+}
+
+fn pairs(configs: &[(&str, &str)]) -> Vec<KeyValue> {
+    configs.iter().map(|(key, value)| KeyValue::new(*key, *value)).collect()
+}
+
+impl Admin {
+    /// Creates a subscription, and sets these configs of the group `name`. Returns false and changes nothing if it exists, which
+    /// can also be the result of a retry. `from` cannot be an offset.
+    pub async fn create_subscription(
+        &self,
+        topic: &str,
+        name: &str,
+        from: Start,
+        configs: &[(&str, &str)],
+    ) -> Result<bool, Error> {
+        let request = message!(CreateSubscription {
+            topic: topic.to_owned(),
+            name: name.to_owned(),
+            settings: pairs(configs),
+            start: Some(from.position()),
+        });
+        let call = Call::new("create subscription", op::CALL_CREATE_SUBSCRIPTION, &request).with_try(SLOW_TRY);
+        let created: CreatedSubscription = self.any(call).await?;
+        self.client.cluster.seen(created.revision);
+        Ok(!created.existed)
+    }
+
+    /// The subscriptions and share groups of one topic or of all, in order of topics and names, without their configs.
+    pub async fn list_subscriptions(&self, topic: Option<&str>) -> Result<Vec<SubscriptionInfo>, Error> {
+        let mut all: Vec<SubscriptionInfo> = Vec::new();
+        loop {
+            let after = all.last().map(|last| SubscriptionName::new(&last.topic, &last.name));
+            let request = message!(ListSubscriptions { topic: topic.unwrap_or_default().to_owned(), after: after });
+            let page: ListedSubscriptions =
+                self.any(Call::new("list subscriptions", op::CALL_LIST_SUBSCRIPTIONS, &request)).await?;
+            let is_last = !page.more || page.subscriptions.is_empty();
+            all.extend(page.subscriptions);
+            if is_last {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Returns a subscription with its effective configs.
+    pub async fn describe_subscription(&self, topic: &str, name: &str) -> Result<SubscriptionInfo, Error> {
+        let request = SubscriptionName::new(topic, name);
+        self.any(Call::new("describe subscription", op::CALL_DESCRIBE_SUBSCRIPTION, &request)).await
+    }
+
+    /// Returns the backlog of each partition, and why no record is delivered now.
+    pub async fn subscription_status(&self, topic: &str, name: &str) -> Result<Vec<SubscriptionPartition>, Error> {
+        let mut request = message!(GetSubscriptionStatus { topic: topic.to_owned(), name: name.to_owned() });
+        let mut partitions = Vec::new();
+        loop {
+            let call = Call::new("subscription status", op::CALL_SUBSCRIPTION_STATUS, &request).with_try(SLOW_TRY);
+            let page: SubscriptionStatus = self.any(call).await?;
+            let is_last = !page.more || page.partitions.is_empty();
+            partitions.extend(page.partitions);
+            request.skip = partitions.len() as u32;
+            if is_last {
+                return Ok(partitions);
+            }
+        }
+    }
+
+    /// Waits until all records that the topic has now are acknowledged or dead-lettered. It has no timeout.
+    pub async fn wait_until_acked(&self, topic: &str, name: &str) -> Result<(), Error> {
+        let mut ends: Vec<Option<Offset>> = Vec::new();
+        loop {
+            let partitions = self.subscription_status(topic, name).await?;
+            ends.resize(partitions.len(), None);
+            let mut is_done = true;
+            for (end, partition) in ends.iter_mut().zip(&partitions) {
+                is_done &=
+                    partition.is_available() && partition.start_offset >= *end.get_or_insert(partition.end_offset);
+            }
+            if is_done {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Atomically changes the configs of the group `name`. They apply to its subscriptions on all topics.
+    pub async fn alter_subscription(
+        &self,
+        topic: &str,
+        name: &str,
+        set: &[(&str, &str)],
+        reset: &[&str],
+    ) -> Result<(), Error> {
+        let request = message!(AlterSubscription {
+            topic: topic.to_owned(),
+            name: name.to_owned(),
+            set: pairs(set),
+            reset: reset.iter().map(|key| (*key).to_owned()).collect(),
+        });
+        self.change(Call::new("alter subscription", op::CALL_ALTER_SUBSCRIPTION, &request)).await.map(drop)
+    }
+
+    /// Acknowledges one record without processing it. Returns false if it was already acknowledged.
+    pub async fn skip_record(&self, topic: &str, name: &str, partition: u32, offset: Offset) -> Result<bool, Error> {
+        let request = records(topic, name, partition, vec![offset]);
+        let call = Call::new("skip record", op::CALL_SKIP_RECORDS, &request).with_try(SLOW_TRY);
+        Ok(self.any::<SkippedRecords>(call).await?.records > 0)
+    }
+
+    /// Deletes a subscription and its acknowledgements. The group's configs stay.
+    pub async fn delete_subscription(&self, topic: &str, name: &str) -> Result<(), Error> {
+        let call = Call::new("delete subscription", op::CALL_DELETE_SUBSCRIPTION, &SubscriptionName::new(topic, name));
+        self.change(call.telling()).await.map(drop)
+    }
+}
+
+pub(crate) fn records(topic: &str, name: &str, partition: u32, offsets: Vec<Offset>) -> SubscriptionRecords {
+    message!(SubscriptionRecords {
+        topic: topic.to_owned(),
+        name: name.to_owned(),
+        partition: partition,
+        offsets: offsets
+    })
+}
