@@ -18,6 +18,7 @@ mod nodes;
 mod profile;
 mod recovery_point;
 mod rights;
+mod subscription;
 mod top;
 mod verify;
 
@@ -30,6 +31,7 @@ pub use nodes::{BookieAdmin, GatewayAdmin, NodeAdmin};
 pub use profile::{Profiles, parse};
 pub use recovery_point::{Flush, FromPoint, RecoveryPoint};
 pub use rights::{Acl, Identity, Quota as Quotas, Rule, User, Which, Whose};
+pub use subscription::{Configs, FromSubscription, Mode, Subscription, Target};
 pub use top::{Order, Top};
 pub use verify::Verify;
 
@@ -90,6 +92,9 @@ pub enum Command {
     /// List consumer groups, show lag, reset offsets
     #[command(subcommand)]
     Group(Group),
+    /// Manage subscriptions (queues) and their dead letters
+    #[command(subcommand)]
+    Subscription(Subscription),
     /// Manage users
     #[command(subcommand)]
     User(User),
@@ -352,6 +357,9 @@ pub struct Produce {
     /// Remove a UTF-8 byte order mark and the CR of CRLF line ends. By default every byte except the newline is sent
     #[arg(long)]
     pub text: bool,
+    /// Add this header to each record, for example esker.delay.ms=60000; repeat the flag for each one
+    #[arg(long = "header", value_name = "KEY=VALUE", value_parser = subscription::header)]
+    pub headers: Vec<esker_client::Header>,
     /// Produce to this partition only
     #[arg(long)]
     pub partition: Option<u32>,
@@ -406,6 +414,8 @@ pub struct Consume {
     /// written (at least once)
     #[arg(long, value_name = "G", conflicts_with = "partition")]
     pub group: Option<String>,
+    #[command(flatten)]
+    pub queue: FromSubscription,
     /// Stop at the high watermark that each partition had at the start
     #[arg(long)]
     pub to_end: bool,

@@ -77,6 +77,7 @@ fn work(cli: Cli) -> Result<Work> {
         Command::Segment(command) => Box::pin(commands::segment::run(command)),
         Command::Partition(command) => Box::pin(commands::partition::run(command)),
         Command::Group(command) => Box::pin(commands::group::run(command)),
+        Command::Subscription(command) => Box::pin(commands::subscription::run(command)),
         Command::User(command) => Box::pin(commands::user::run(command)),
         Command::Acl(command) => Box::pin(commands::acl::run(command)),
         Command::Quota(command) => Box::pin(commands::quota::run(command)),

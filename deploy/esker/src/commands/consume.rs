@@ -16,12 +16,16 @@ use super::{connect, record};
 use crate::args::{Consume, Format};
 
 mod group;
+mod subscription;
 
 /// Batches read ahead of the output, all partitions together.
 const AHEAD: usize = 8;
 
 pub async fn run(args: Consume) -> Result<()> {
     let client = connect::connect(&args.connect).await?;
+    if let Some(name) = &args.queue.subscription {
+        return subscription::run(&args, name, &client).await;
+    }
     let topic = client.admin().describe_topic(&args.topic).await?;
     let config = ReaderConfig {
         skip_lost: args.skip_lost,

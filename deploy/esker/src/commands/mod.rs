@@ -28,6 +28,7 @@ pub mod quota;
 pub mod recover;
 mod recovery_point;
 pub mod segment;
+pub mod subscription;
 mod table;
 pub mod tls;
 pub mod top;

@@ -99,7 +99,8 @@ async fn send_all(
                 pace.next().await;
             }
             let bytes = line.len() as u64;
-            let record = records.record(line, |warning| bar.suspend(|| eprintln!("warning: {warning}")))?;
+            let mut record = records.record(line, |warning| bar.suspend(|| eprintln!("warning: {warning}")))?;
+            record.headers.clone_from(&args.headers);
             match producer.send(&args.topic, args.partition, record).await {
                 Ok(delivery) => outstanding.push_back((delivery, bytes)),
                 Err(error) => {

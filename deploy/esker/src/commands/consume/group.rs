@@ -105,7 +105,7 @@ fn report(event: &ConsumerEvent) {
 }
 
 /// Cancelled by Ctrl-C and the like. What is left to do then is soon done, unless nobody takes our output.
-fn stop_signal() -> CancellationToken {
+pub(super) fn stop_signal() -> CancellationToken {
     let stop = CancellationToken::new();
     let told = stop.clone();
     tokio::spawn(async move {
