@@ -6,6 +6,7 @@ use clap::{Args, Parser, Subcommand};
 
 mod elastic;
 mod limits;
+pub mod queue;
 mod size;
 
 pub use elastic::{ChaosArgs, Elastic, FailoverArgs, RollingArgs, ScaleArgs};
@@ -50,6 +51,11 @@ pub enum Command {
     /// Transactions under kills and pauses of every role: producers, and consumers that write and commit what they read. No record
     /// may be torn, lost, doubled or there after it was taken back, for readers of both tiers. Example: esker-bench txn --secs 60
     Txn(TxnArgs),
+    /// Benchmark subscriptions on a new cluster, and check each result. Example: esker-bench queue throughput
+    #[command(subcommand)]
+    Queue(queue::QueueCommand),
+    /// Benchmark delayed delivery on a new cluster, with a killed leader. Example: esker-bench delay --spread 1m
+    Delay(queue::DelayArgs),
     /// The same load on Esker and on another broker, by turns; three copies each.
     /// Example: esker-bench compare --peer nats
     Compare(CompareArgs),

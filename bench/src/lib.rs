@@ -13,6 +13,7 @@ pub mod idle;
 pub mod limits;
 pub mod load;
 pub mod lose_bookie;
+pub mod queue;
 pub mod read;
 pub mod record;
 pub mod replay;

@@ -7,6 +7,7 @@ mod drill_command;
 mod elastic_commands;
 mod limits_commands;
 mod load_commands;
+mod queue_commands;
 mod size_commands;
 mod store_commands;
 mod tier_commands;
@@ -80,6 +81,8 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Replay(args) => store_commands::replay(args).await,
         Command::History(args) => store_commands::history(args).await,
         Command::Tier(command) => tier_commands::run(command).await,
+        Command::Queue(command) => queue_commands::queue(command).await,
+        Command::Delay(args) => queue_commands::delay(args).await,
         Command::Txn(args) => txn_commands::run(args).await,
         Command::Compare(args) => compare_commands::compare(args).await,
         Command::Limits(args) => limits_commands::limits(args).await,

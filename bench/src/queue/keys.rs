@@ -1,0 +1,105 @@
+//! Order per key while consumers join and leave, and the latency of other keys while one is never acknowledged.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use esker_client::{Client, Message, Record};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use super::workers::{Tally, Workers};
+use super::{Bar, Figure, Rig, now_us, p99_ms, parse, produce, value};
+
+const RECORDS_PER_KEY: u64 = 4;
+const CHURN_INTERVAL: Duration = Duration::from_millis(200);
+/// One record in so many has the stuck key.
+const STUCK_EVERY: u64 = 100;
+const STUCK: &str = "stuck";
+
+#[derive(Default)]
+struct Observed {
+    /// By key: the number of its last record.
+    last: Vec<Option<u64>>,
+    out_of_order: u64,
+    latencies_us: Vec<u64>,
+    held: Vec<Message>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Load {
+    Churn,
+    Steady,
+    StuckKey,
+}
+
+/// Three runs that each take `time`.
+pub async fn run(rig: &Rig, keys: u64, consumers: usize, time: Duration) -> Result<Vec<Figure>> {
+    let clients = rig.clients(consumers).await?;
+    let (mut figures, mut p99) = (Vec::new(), Vec::new());
+    for (topic, load) in [("churn", Load::Churn), ("steady", Load::Steady), ("stuck-key", Load::StuckKey)] {
+        let (observed, tally) = one(rig, &clients, topic, load, (keys, time)).await?;
+        figures.push(Figure::violations(format!("records out of order, {topic}"), observed.out_of_order));
+        figures.push(Figure::violations(format!("records lost, {topic}"), tally.missing()));
+        figures.push(Figure::new(format!("records delivered twice, {topic}"), tally.duplicates() as f64, Bar::None));
+        let latency = p99_ms(observed.latencies_us);
+        figures.push(Figure::new(format!("ms p99 latency, {topic}"), latency, Bar::None));
+        p99.push(latency);
+    }
+    figures.push(Figure::new("p99 with a stuck key / steady", p99[2] / p99[1], Bar::AtMost(1.1)));
+    Ok(figures)
+}
+
+async fn one(
+    rig: &Rig,
+    clients: &[Client],
+    topic: &str,
+    load: Load,
+    (keys, time): (u64, Duration),
+) -> Result<(Observed, Arc<Tally>)> {
+    rig.client.admin().create_topic(topic, 4, &[]).await?;
+    rig.subscription(topic, "ordered", &[("esker.mode", "key")]).await?;
+    let (records, tally) = (keys * RECORDS_PER_KEY, Tally::new(keys * RECORDS_PER_KEY));
+    let observed = Arc::new(Mutex::new(Observed { last: vec![None; keys as usize], ..Observed::default() }));
+    let (counting, observing) = (tally.clone(), observed.clone());
+    let mut workers = Workers::start(clients, (topic, "ordered"), move |message| {
+        let (number, sent_us) = parse(message.record())?;
+        let mut observed = observing.lock();
+        if message.record().key.as_deref() == Some(STUCK.as_bytes()) {
+            observed.held.push(message);
+            return Ok(());
+        }
+        let before = observed.last[(number / RECORDS_PER_KEY) as usize].replace(number);
+        observed.out_of_order +=
+            u64::from(number % RECORDS_PER_KEY > before.map_or(0, |last| last % RECORDS_PER_KEY + 1));
+        observed.latencies_us.push(now_us().saturating_sub(sent_us));
+        counting.see(number);
+        message.ack();
+        Ok(())
+    })
+    .await?;
+    // The records of a key directly follow each other, so that they are in flight together.
+    let record = |number: u64| Record::key_value((number / RECORDS_PER_KEY).to_string(), value(number, now_us(), 100));
+    let stuck = if load == Load::StuckKey { records.div_ceil(STUCK_EVERY) } else { 0 };
+    let producing = async {
+        let others = produce(&rig.client, topic, records, time, record);
+        tokio::try_join!(
+            others,
+            produce(&rig.client, topic, stuck, time, |_| Record::key_value(STUCK, value(0, 0, 100)))
+        )
+    };
+    let churning = async {
+        let steps = if load == Load::Churn { time.as_millis() / CHURN_INTERVAL.as_millis() / 2 } else { 0 };
+        for client in clients.iter().cycle().take(steps as usize) {
+            sleep(CHURN_INTERVAL).await;
+            workers.join(client).await?;
+            sleep(CHURN_INTERVAL).await;
+            workers.leave().await?;
+        }
+        anyhow::Ok(())
+    };
+    tokio::try_join!(producing, churning)?;
+    workers.finish(&rig.client, &tally, records).await?;
+    let observed = std::mem::take(&mut *observed.lock());
+    Ok((observed, tally))
+}
