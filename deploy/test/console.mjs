@@ -20,6 +20,7 @@ const PAGES = {
   group: "/group?name=billing",
   "evil-group": `/group?name=${EVIL}`,
   reset: "/group/reset?name=billing&to=oldest",
+  subscriptions: "/subscriptions",
   nodes: "/nodes",
   node: "/node?role=gateway&name=gateway-1",
   costs: "/costs",

@@ -9,6 +9,7 @@ mod messages;
 mod meter;
 mod node;
 mod overview;
+mod subscriptions;
 mod top;
 mod topic;
 mod topics;
@@ -42,6 +43,8 @@ pub fn routes() -> Router<Arc<Callers>> {
         .route("/groups", get(groups::show))
         .route("/group", get(group::show))
         .route("/group/reset", get(group::preview).post(group::reset))
+        .route("/subscriptions", get(subscriptions::list))
+        .route("/subscription", get(subscriptions::show))
         .route("/nodes", get(watch::nodes))
         .route("/node", get(node::show))
         .route("/costs", get(costs::show))
