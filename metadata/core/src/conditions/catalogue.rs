@@ -30,6 +30,7 @@ pub enum Code {
     MirrorStopped,
     MirrorSilent,
     GroupLate,
+    SubscriptionStuck,
     Versions,
 }
 
@@ -312,6 +313,17 @@ const CATALOGUE: &[Entry] = &[
         title: "Consumer group lagging",
         harm: "its output is out of date, and retention may delete records before it reads them",
         next: "Run `esker group describe` to see its members and its stalled partitions",
+        // Its limit is a time already.
+        begins_after: secs(0),
+        ends_after: secs(30),
+    },
+    Entry {
+        code: Code::SubscriptionStuck,
+        name: "subscription-stuck",
+        severity: Warn,
+        title: "Subscription stuck",
+        harm: "its records are not processed, and it can keep retention from deleting the topic's data",
+        next: "Run `esker subscription why-stuck`",
         // Its limit is a time already.
         begins_after: secs(0),
         ends_after: secs(30),
