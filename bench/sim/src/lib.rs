@@ -15,6 +15,7 @@ pub mod finale;
 pub mod gateway;
 pub mod machines;
 pub mod metadata;
+pub mod mirror;
 pub mod nemesis;
 pub mod network;
 pub mod objects;

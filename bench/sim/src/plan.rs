@@ -177,6 +177,8 @@ pub struct Plan {
     pub transactions: bool,
     /// Owners put one segment in the place of closed neighbours.
     pub rewrites: bool,
+    /// The partition is a mirror of another cluster's, and is then promoted.
+    pub mirror: bool,
     /// After all else the log keeps little while it is written.
     pub steady: bool,
     /// None: bookies have no zone.
@@ -195,6 +197,8 @@ pub const WITH_REWRITES: u64 = 1 << 35;
 pub const WITH_ZONES: u64 = 1 << 39;
 /// From here on there is a bucket, retention by time, and timestamps in no order.
 pub const WITH_EXPIRY: u64 = 1 << 40;
+/// From here on the topic is a mirror.
+pub const WITH_MIRROR: u64 = 1 << 50;
 
 const QUORUMS: [(u8, u8); 6] = [(1, 1), (2, 2), (3, 2), (3, 3), (4, 3), (5, 3)];
 
@@ -233,6 +237,7 @@ impl Plan {
             machine: None,
             transactions: false,
             rewrites: false,
+            mirror: false,
             zones: None,
             steady: Rng::new(seed ^ 0x57ea_d1e5).chance(100),
         };
@@ -246,7 +251,8 @@ impl Plan {
         plan.lean(&mut rng);
         match seed {
             ..WITH_BUCKET => {}
-            WITH_EXPIRY.. => plan.add_expiry(&mut Rng::new(seed ^ 0x0e8b_12e5)),
+            WITH_MIRROR.. => plan.add_mirror(),
+            WITH_EXPIRY..WITH_MIRROR => plan.add_expiry(&mut Rng::new(seed ^ 0x0e8b_12e5)),
             WITH_ZONES..WITH_EXPIRY => plan.add_zones(&mut Rng::new(seed ^ 0x0002_04e5)),
             WITH_BUCKET..WITH_MACHINES => plan.add_objects(&mut Rng::new(seed ^ 0x0b1e_c700_a11d)),
             WITH_MACHINES..WITH_TRANSACTIONS => plan.add_machine(),
@@ -269,6 +275,13 @@ impl Plan {
         self.objects = self.objects.map(|objects| ObjectsPlan { keep_bytes: None, keep_ms: Some(KEEP_MS), ..objects });
         self.segment_bytes = self.segment_bytes.min(2_000);
         self.steady = false;
+    }
+
+    /// The copy is compared with its source, so disks keep their data and only the mirror deletes records.
+    fn add_mirror(&mut self) {
+        let of_disks = Fault::ALL.iter().filter(|fault| (Fault::DiskFull..=Fault::TopicDelete).contains(*fault));
+        self.faults = of_disks.fold(self.faults, |faults, fault| faults.without(*fault));
+        (self.mirror, self.steady, self.partitions, self.batches) = (true, false, 1, self.batches.min(4));
     }
 
     /// Of logs that have many segments.

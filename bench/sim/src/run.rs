@@ -12,6 +12,7 @@ use crate::expiry::Expiry;
 use crate::gateway::Gateway;
 use crate::machines::Asker;
 use crate::metadata::Metadata;
+use crate::mirror::Mirror;
 use crate::nemesis::Nemesis;
 use crate::network::Network;
 use crate::objects::Objects;
@@ -92,6 +93,7 @@ impl<R: Rules> World<R> {
             ledger: Ledger::default(),
             connections: 0,
             machines_end: false,
+            mirror: Mirror::new(plan.seed),
             nemesis,
             objects: Objects::new(&plan),
             partitions: Vec::new(),
@@ -138,12 +140,16 @@ impl<R: Rules> World<R> {
             self.settle_history();
         }
         self.read_all_back();
+        if self.plan.mirror {
+            self.check_mirror();
+        }
         self.check_transactions();
         self.check_leaks();
     }
 
     fn clients_are_done(&self) -> bool {
         self.producers.iter().all(Producer::is_done)
+            && (!self.plan.mirror || self.mirror.is_done())
             && self.askers.iter().all(Asker::is_done)
             && self.tellers.iter().all(Teller::is_done)
     }
@@ -205,6 +211,9 @@ impl<R: Rules> World<R> {
         self.until(|world| world.bookies.iter().all(|bookie| bookie.is_serving()), Duration::from_secs(60));
         for index in 0..self.plan.partitions {
             self.create_topic(index);
+        }
+        if self.plan.mirror {
+            self.start_mirror();
         }
         for g in 0..self.gateways.len() {
             self.start_gateway(g, 0);

@@ -19,6 +19,11 @@ macro_rules! cases {
 cases! {
     Acked,
     ProduceRefused,
+    MirrorAcked,
+    /// The source was truncated, and a mirror stopped.
+    MirrorDiverged,
+    MirrorPromoted,
+    MirrorFailedOver,
     Recovery,
     /// A recovery that had to write a suffix back.
     RecoveryWroteBack,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use esker_bookie_core::owner::{Add, AddAnswer, FenceAnswer};
 use esker_gateway_core::ask::Answer;
-use esker_gateway_core::partition::{EntriesRead, ProposeOutcome, RecordRead, Transfer};
+use esker_gateway_core::partition::{EntriesRead, Mirrored, ProposeOutcome, RecordRead, Ticket, Transfer};
 use esker_metadata_core::{Command, PartitionInfo};
 use esker_types::{EntryId, Epoch, ErrorCode, Member, Offset, PartitionId, Rules, SegmentId, SessionId, Time};
 use esker_wire::batch::Batch;
@@ -16,6 +16,7 @@ use crate::expiry::Expiry;
 use crate::gateway::Gateway;
 use crate::machines::{Asked, Asker as MachineAsker, Told};
 use crate::metadata::{Asker, Metadata};
+use crate::mirror::Mirror;
 use crate::nemesis::Nemesis;
 use crate::network::{Network, Node};
 use crate::objects::{BucketRead, Late, Objects};
@@ -69,6 +70,14 @@ pub enum Message {
         attempt: u32,
         first: u32,
         result: Result<Offset, Option<usize>>,
+    },
+    MirrorAppend {
+        ticket: Ticket,
+        mirrored: Mirrored,
+    },
+    MirrorAppended {
+        ticket: Ticket,
+        is_ok: bool,
     },
     Fetch {
         reader: usize,
@@ -178,6 +187,7 @@ pub enum What {
         question: u64,
     },
     Controller,
+    Mirror,
     Nemesis,
     Resume {
         node: Node,
@@ -282,6 +292,7 @@ pub struct World<R: Rules> {
     pub connections: u64,
     /// No machine serves any more: the run looks at what is left.
     pub machines_end: bool,
+    pub mirror: Mirror,
     pub nemesis: Nemesis,
     pub objects: Objects,
     /// Partitions that still exist.
@@ -349,6 +360,7 @@ impl<R: Rules> World<R> {
             }
             What::ReaderWake { reader, question } => self.on_reader_wake(reader, question),
             What::Controller => self.on_controller(),
+            What::Mirror => self.on_mirror_step(),
             What::Nemesis => self.on_nemesis(),
             What::Resume { node, pause } => self.on_resume(node, pause),
             What::Strike { fault, bookie } => self.on_strike(fault, bookie),
@@ -375,6 +387,7 @@ impl<R: Rules> World<R> {
             (Node::Client(_), Message::Produced { producer, attempt, first, result }) => {
                 self.on_produced(producer, attempt, first, result);
             }
+            (Node::Client(_), Message::MirrorAppended { ticket, is_ok }) => self.on_mirror_appended(ticket, is_ok),
             (Node::Client(_), Message::Fetched { reader, question, fetched }) => {
                 self.on_fetched(reader, question, fetched);
             }

@@ -157,7 +157,7 @@ impl<R: Rules> World<R> {
     }
 
     pub(super) fn complete(&mut self, g: usize, id: PartitionId, ticket: Ticket, result: Result<Completed, Refusal>) {
-        if self.machine_appended(g, id, ticket, &result) {
+        if self.machine_appended(g, id, ticket, &result) || self.mirror_appended(g, id, ticket, &result) {
             return;
         }
         let Some(hosted) = self.gateways[g].hosted.get_mut(&id) else { return };

@@ -358,6 +358,7 @@ impl<R: Rules> World<R> {
                     }
                 }
             }
+            Message::MirrorAppend { ticket, mirrored } => self.on_mirror_append(g, ticket, mirrored),
             Message::Fetch { reader, question, partition, offset } => {
                 self.on_fetch(g, reader, question, partition, offset);
             }

@@ -6,6 +6,7 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 mod machines;
+mod mirror;
 mod mutants;
 mod regressions;
 mod seeds;

@@ -1,7 +1,9 @@
 use std::time::Instant;
 
 use esker_sim::campaign::campaign;
-use esker_sim::plan::{Plan, WITH_BUCKET, WITH_EXPIRY, WITH_MACHINES, WITH_REWRITES, WITH_TRANSACTIONS, WITH_ZONES};
+use esker_sim::plan::{
+    Plan, WITH_BUCKET, WITH_EXPIRY, WITH_MACHINES, WITH_MIRROR, WITH_REWRITES, WITH_TRANSACTIONS, WITH_ZONES,
+};
 use esker_sim::run::run;
 use esker_sim::show::{number, show};
 use esker_sim::shrink::shrink;
@@ -27,6 +29,7 @@ fn many_seeds() {
         ("of the log", first, count),
         ("with a bucket", WITH_BUCKET + first, count / 10),
         ("with retention by time", WITH_EXPIRY + first, count / 20),
+        ("with a mirror", WITH_MIRROR + first, count / 20),
         ("with zones", WITH_ZONES + first, count / 200),
         ("of machines", WITH_MACHINES + first, count / 10),
         ("with transactions", WITH_TRANSACTIONS + first, count / 20),
