@@ -13,7 +13,7 @@ fn rank(name: &str) -> u32 {
         "esker-net" | "esker-store" => 3,
         "esker-metadata-client" => 4,
         "esker-bookie-client" | "esker-cache" | "esker-client" | "esker-s3admin" | "esker-s3stub" => 5,
-        "esker-replay" | "esker-console" => 6,
+        "esker-replay" | "esker-console" | "esker-mirror" => 6,
         "esker-metadata" | "esker-bookie" | "esker-gateway" | "esker-sim" => 7,
         "esker-bench" | "esker" => 8,
         other => panic!("{other}: give the new crate a place in the order of dependencies"),

@@ -1,0 +1,169 @@
+//! Copies one partition back to the source.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use esker_client::{Fetched, Reader, Start};
+use esker_types::Offset;
+use esker_wire::batch::BatchBuilder;
+use futures_util::FutureExt;
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::producer::Producer;
+use crate::error::{Error, Result};
+use crate::mirror::{Mirror, Topic};
+use crate::retry::Retry;
+use crate::source::Bound;
+use crate::verify::Pair;
+
+/// Offsets at the end of the source that are compared before copying continues.
+const OVERLAP: Offset = 1000;
+/// Records are combined up to this size before compression, or up to the source's `max.message.bytes`.
+const BATCH_BYTES: usize = 512 << 10;
+/// Longer than the timeout of a request, so that one with an unknown outcome has ended before the source's end is read again.
+const SETTLE: Duration = Duration::from_secs(35);
+
+pub struct Returner {
+    mirror: Mirror,
+    topic: Arc<Topic>,
+    index: u32,
+    turns: Arc<Semaphore>,
+    cancel: CancellationToken,
+}
+
+/// The source's end, if its last records are the target's.
+pub async fn resume_at(mirror: &Mirror, topic: &Topic, index: u32) -> Result<Offset> {
+    let target = mirror.admin().describe_mirror(topic.name(), index).await?;
+    let mut pair = Pair { topic, index, compacted: false };
+    let end = mirror.source_offset(&pair, Bound::HighWatermark).await?;
+    // A partition that was added after the promotion has no mirrored records.
+    let mirrored_to = target.mirrored_to.unwrap_or(0);
+    if end < mirrored_to {
+        return Err(Error::Rejected(format!(
+            "the source was truncated to offset {end}, below the promotion at {mirrored_to}"
+        )));
+    }
+    if end < target.log_start {
+        return Err(Error::Rejected(format!(
+            "the target's retention has deleted the offsets from {end} to {}",
+            target.log_start
+        )));
+    }
+    let foreign = |detail: String| {
+        Error::Rejected(format!(
+            "the source has records that were produced there after the promotion at offset {mirrored_to}: {detail}"
+        ))
+    };
+    if end > mirrored_to {
+        pair.compacted =
+            Retry::run(&mirror.source, || mirror.source.configs_of(&topic.at_source)).await?.is_compacted();
+        let common = mirror.common_range(&pair).await?;
+        if common.end < end {
+            return Err(foreign(format!("it ends at offset {end}")));
+        }
+        let from = common.start.max(mirrored_to).max(end - OVERLAP);
+        if let (_, Some(difference)) = mirror.compare(&pair, from..end).await? {
+            return Err(foreign(difference));
+        }
+    }
+    Ok(end)
+}
+
+impl Returner {
+    pub fn new(
+        mirror: Mirror,
+        topic: Arc<Topic>,
+        index: u32,
+        turns: Arc<Semaphore>,
+        cancel: CancellationToken,
+    ) -> Self {
+        Self { mirror, topic, index, turns, cancel }
+    }
+
+    /// Copies until it is cancelled, which takes effect between two requests.
+    pub async fn run(self) -> Result<()> {
+        loop {
+            match self.copy().await {
+                Err(error) if error.retriable() => {
+                    tracing::warn!(topic = self.topic.name(), partition = self.index, %error, "copying back is interrupted");
+                    sleep(SETTLE).await;
+                    if self.cancel.is_cancelled() {
+                        return Ok(());
+                    }
+                }
+                ended => return ended,
+            }
+        }
+    }
+
+    async fn copy(&self) -> Result<()> {
+        let (source, topic) = (&self.mirror.source, &*self.topic);
+        let turn = self.turns.acquire().await;
+        topic.check_source(&source.layout())?;
+        let end = resume_at(&self.mirror, topic, self.index).await?;
+        let configs = Retry::run(source, || source.configs_of(&topic.at_source)).await?;
+        drop(turn);
+        let bytes_max = configs
+            .value("max.message.bytes")
+            .and_then(|bytes| bytes.parse().ok())
+            .unwrap_or(BATCH_BYTES)
+            .min(BATCH_BYTES);
+        let mut producer = Producer::new(source.clone(), topic.at_source.clone(), self.index, end);
+        let mut reader = self.mirror.target.reader(topic.name(), self.index, Start::Offset(end));
+        // Cancel safe: a dropped `next` has taken nothing.
+        while let Some(Some(fetched)) = self.cancel.run_until_cancelled(reader.next()).await {
+            let _turn = self.turns.acquire().await;
+            if self.cancel.is_cancelled() {
+                break;
+            }
+            self.send_available(fetched?, &mut reader, &mut producer, bytes_max).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends `fetched`, together with the records that have arrived after it, up to about one batch.
+    async fn send_available(
+        &self,
+        mut fetched: Fetched,
+        reader: &mut Reader,
+        producer: &mut Producer,
+        bytes_max: usize,
+    ) -> Result<()> {
+        let mut open: Option<BatchBuilder> = None;
+        let mut has_sent = false;
+        loop {
+            let compression = fetched.batch().header().compression().unwrap_or_default();
+            for record in fetched.records()? {
+                let record = record?;
+                let (key, value) = (record.key.as_deref(), record.value.as_deref());
+                let len = BatchBuilder::record_len_max(key, value, &record.headers);
+                let ends = |batch: &mut BatchBuilder| {
+                    record.offset != producer.end() + Offset::from(batch.count()) || batch.len() + len > bytes_max
+                };
+                if let Some(batch) = open.take_if(ends) {
+                    producer.produce(batch).await?;
+                    has_sent = true;
+                }
+                if open.is_none() {
+                    producer.fill_to(record.offset).await?;
+                }
+                open.get_or_insert_with(|| BatchBuilder::new(compression, len)).push(
+                    record.timestamp_ms,
+                    key,
+                    value,
+                    &record.headers,
+                );
+            }
+            match (!has_sent).then(|| reader.next().now_or_never()).flatten().flatten() {
+                Some(next) => fetched = next?,
+                None => break,
+            }
+        }
+        if let Some(batch) = open {
+            producer.produce(batch).await?;
+        }
+        producer.fill_to(fetched.end_offset()).await
+    }
+}

@@ -1,0 +1,87 @@
+//! Whether the source still has the history that the target copied (M6).
+
+use esker_gateway_core::mirror::{Continuity, continuity};
+use esker_kafka::code;
+use esker_types::{AllRules, Offset};
+use esker_wire::batch::DecodeLimits;
+
+use crate::error::{Error, Result};
+use crate::mirror::Mirror;
+use crate::source::{Bound, Route, SourceError};
+
+/// Starts every reason that no retry can remove.
+pub const DIVERGED: &str = "the source has diverged";
+
+pub enum History {
+    /// The last records are equal, or the target has none.
+    Continues,
+    /// The source no longer has the target's last record.
+    Unverifiable,
+    Diverged(String),
+}
+
+/// Where an offset lies that the source rejected as out of range.
+pub enum OutOfRange {
+    BelowLogStart(Offset),
+    Diverged(String),
+}
+
+impl Mirror {
+    /// Compares the last record below `end` in the target's `topic` with the source, at the leader epoch of `route`.
+    pub(crate) async fn history(&self, topic: &str, route: &Route, end: Offset) -> Result<History> {
+        let damaged = |error| Error::Rejected(format!("cannot compare the last record of {route}: {error}"));
+        let Some(batch) = self.target.last_batch(topic, route.partition.cast_unsigned(), end).await? else {
+            return Ok(History::Continues);
+        };
+        let last = batch.records(DecodeLimits::default()).map_err(damaged)?.last().transpose().map_err(damaged)?;
+        let Some(last) = last else { return Ok(History::Continues) };
+        let log = match self.source.fetch_one(route, last.offset, 1).await {
+            Err(error) if error.code() == Some(code::OFFSET_OUT_OF_RANGE) => {
+                return Ok(match self.out_of_range(route, last.offset).await? {
+                    OutOfRange::BelowLogStart(_) => History::Unverifiable,
+                    OutOfRange::Diverged(reason) => History::Diverged(reason),
+                });
+            }
+            other => other?.ok_or_else(|| not_yet(route))?,
+        };
+        let mut found = continuity::<AllRules>(&last, &log, false).map_err(damaged)?;
+        if found == Continuity::Missing {
+            let compacted = self.source.configs_of(&route.topic).await?.is_compacted();
+            found = continuity::<AllRules>(&last, &log, compacted).map_err(damaged)?;
+        }
+        let diverged = |what: &str| History::Diverged(format!("{DIVERGED}: it has {what} at offset {}", last.offset));
+        Ok(match found {
+            Continuity::Same => History::Continues,
+            Continuity::Removed => History::Unverifiable,
+            Continuity::Different => diverged("another record"),
+            Continuity::Missing => diverged("no record"),
+            // A log that ends directly before the record returns nothing, as does a new leader that is still catching up.
+            Continuity::Unknown => match self.source.fetch_one(route, end, 1).await {
+                Err(error) if error.code() == Some(code::OFFSET_OUT_OF_RANGE) => {
+                    match self.out_of_range(route, end).await? {
+                        OutOfRange::BelowLogStart(_) => History::Unverifiable,
+                        OutOfRange::Diverged(reason) => History::Diverged(reason),
+                    }
+                }
+                _ => return Err(not_yet(route).into()),
+            },
+        })
+    }
+
+    pub(crate) async fn out_of_range(&self, route: &Route, offset: Offset) -> Result<OutOfRange> {
+        let log_start = self.source.offset(route, Bound::LogStart).await?;
+        if offset < log_start {
+            return Ok(OutOfRange::BelowLogStart(log_start));
+        }
+        match self.source.offset(route, Bound::HighWatermark).await? {
+            end if end < offset => Ok(OutOfRange::Diverged(format!(
+                "{DIVERGED}: its log was truncated to offset {end}, and the target has later records"
+            ))),
+            _ => Err(not_yet(route).into()),
+        }
+    }
+}
+
+fn not_yet(route: &Route) -> SourceError {
+    SourceError::rejected(format!("comparing the last record of {route}"), code::OFFSET_NOT_AVAILABLE)
+}

@@ -1,0 +1,32 @@
+//! Copies topics from a Kafka cluster, or from another Esker cluster, with the same offsets.
+//!
+//! A [`Mirror`] is a client of both clusters and stores nothing: its position in a partition is the target's log end. Each
+//! `esker mirror` command is one of its methods. The safety decisions are pure functions in `esker_gateway_core::mirror`.
+
+mod adopt;
+mod back;
+mod check;
+mod config;
+mod continuity;
+mod copy;
+mod error;
+mod fence;
+mod membership;
+mod mirror;
+mod names;
+mod promote;
+mod retry;
+mod service;
+mod source;
+mod status;
+mod sync;
+mod verify;
+
+pub use check::{Finding, Level};
+pub use config::Config;
+pub use copy::Metrics;
+pub use error::Error;
+pub use mirror::{Mirror, Progress};
+pub use promote::{Promote, Promoted, failover};
+pub use status::{PartitionStatus, TopicStatus, last_known_status};
+pub use verify::Verified;

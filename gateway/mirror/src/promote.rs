@@ -1,0 +1,287 @@
+//! `esker mirror promote` and `failover`.
+
+use std::time::Duration;
+
+use esker_client::Admin;
+use esker_client::native::{MirrorChange, MirrorState, MirrorTopic};
+use esker_gateway_core::mirror::{Drain, Ends};
+use esker_types::{AllRules, Offset};
+use serde::Serialize;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::error::{Error, Result};
+use crate::fence;
+use crate::mirror::{Mirror, Progress, Topic, at_source, describe, on_target};
+use crate::retry::Retry;
+use crate::source::{Acl, Bound};
+use crate::sync::GroupSync;
+
+/// The target must reach the source's current end within this time.
+const LAG_MAX: Duration = Duration::from_secs(10);
+/// Neither cluster accepts producers for at most this time.
+const CUT_OVER_MAX: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Promote {
+    /// Check everything, and change nothing.
+    pub dry_run: bool,
+    /// The operator has stopped the producers, so the source is not fenced.
+    pub producers_stopped: bool,
+    /// Do not compare compacted topics first.
+    pub skip_verify: bool,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Promoted {
+    pub topic: String,
+    /// For each partition, the offset of the first record that producers write to the target.
+    pub mirrored_to: Vec<Offset>,
+}
+
+impl Mirror {
+    /// Makes the target the writable side of the topics that match, without losing a record. Can be repeated after a crash.
+    pub async fn promote(
+        &self,
+        patterns: &[String],
+        options: Promote,
+        progress: Progress<'_>,
+    ) -> Result<Vec<Promoted>> {
+        let selected = self.select(patterns).await?;
+        let topics: Vec<Topic> = selected.iter().filter(|topic| topic.is_copied()).cloned().collect();
+        let admin = self.admin();
+        if topics.is_empty() {
+            progress("the topics are promoted already");
+            return recorded_ends(&admin, selected.iter().map(|topic| topic.name().to_owned()).collect()).await;
+        }
+        let fence = self.prepare(&topics, options, progress).await?;
+        if options.dry_run {
+            fence.iter().for_each(|acl| progress(&format!("would add an ACL at the source: {}", fence::describe(acl))));
+            topics.iter().for_each(|topic| progress(&format!("would promote {}", topic.name())));
+            return Ok(Vec::new());
+        }
+        admin.set_mirror(changes(&topics, None, MirrorState::Promoting)).await?;
+        let mut waiting = String::from("the fence");
+        let drained = timeout(CUT_OVER_MAX, self.drain(&topics, &fence, options, &mut waiting, progress)).await;
+        let timed_out =
+            |_| Error::Rejected(format!("timed out after {} s waiting for {waiting}", CUT_OVER_MAX.as_secs()));
+        let ends = match drained.map_err(timed_out) {
+            Ok(Ok(ends)) => ends,
+            Ok(Err(error)) | Err(error) => {
+                let outcome = match self.undo(&topics).await {
+                    Ok(()) => "the promotion is cancelled, and the source accepts producers".to_owned(),
+                    Err(error) => {
+                        format!("cancelling failed too ({error}): run promote again, with or without --cancel")
+                    }
+                };
+                return Err(Error::Rejected(format!("{error}; {outcome}")));
+            }
+        };
+        admin.set_mirror(changes(&topics, Some(MirrorState::Promoting), MirrorState::Promoted)).await?;
+        let promoted = recorded_ends(&admin, topics.iter().map(|topic| topic.name().to_owned()).collect()).await?;
+        let recorded = promoted.iter().flat_map(|topic| &topic.mirrored_to);
+        if let Some(((topic, index), _)) =
+            on_target(&topics).iter().zip(recorded.zip(&ends)).find(|(_, (to, end))| *to != *end)
+        {
+            progress(&format!(
+                "warning: {topic}/{index} grew after the fence; a superuser is still producing at the source"
+            ));
+        }
+        Ok(promoted)
+    }
+
+    /// Returns the topics from `Promoting` to `Following`, and lifts their fence. Returns their names.
+    pub async fn cancel_promotion(&self, patterns: &[String], dry_run: bool) -> Result<Vec<String>> {
+        let mut topics = self.select(patterns).await?;
+        topics.retain(Topic::is_copied);
+        if topics.is_empty() {
+            return Err(Error::Rejected(
+                "the topics are promoted already; `esker mirror back` returns them".to_owned(),
+            ));
+        }
+        if !dry_run {
+            self.undo(&topics).await?;
+        }
+        Ok(topics.iter().map(|topic| topic.name().to_owned()).collect())
+    }
+
+    /// The fence is lifted only after the state has changed, which fails if another process has promoted the topics.
+    async fn undo(&self, topics: &[Topic]) -> Result<()> {
+        self.admin().set_mirror(changes(topics, Some(MirrorState::Promoting), MirrorState::Following)).await?;
+        self.lift_fence(topics).await.map(drop)
+    }
+
+    /// The checks before anything changes. Returns the ACLs of the fence.
+    async fn prepare(&self, topics: &[Topic], options: Promote, progress: Progress<'_>) -> Result<Vec<Acl>> {
+        self.admin().validate_set_mirror(changes(topics, None, MirrorState::Promoting)).await?;
+        let names: Vec<&str> = topics.iter().map(|topic| topic.at_source.as_str()).collect();
+        let fence = match options.producers_stopped {
+            true => Vec::new(),
+            false => Retry::run(&self.source, || self.plan_fence(&names)).await?,
+        };
+        self.check_lag(topics).await?;
+        if options.skip_verify {
+            return Ok(fence);
+        }
+        let mut compacted = Vec::new();
+        for (topic, configs) in topics.iter().zip(Retry::run(&self.source, || self.source.topic_configs(&names)).await?)
+        {
+            compacted.extend(configs?.is_compacted().then(|| topic.clone()));
+        }
+        if !compacted.is_empty() {
+            progress(&format!("comparing {} compacted topics", compacted.len()));
+            let verified = self.verify_topics(&compacted, &|_| {}).await?;
+            if let Some((found, difference)) =
+                verified.iter().find_map(|found| Some((found, found.difference.as_ref()?)))
+            {
+                return Err(Error::Rejected(format!(
+                    "{}/{} differs from the source: {difference}; mirror the topic again, or add --skip-verify",
+                    found.topic, found.partition
+                )));
+            }
+            self.check_lag(topics).await?;
+        }
+        Ok(fence)
+    }
+
+    async fn check_lag(&self, topics: &[Topic]) -> Result<()> {
+        self.check_partitions(topics)?;
+        let partitions = at_source(topics);
+        let ends = Retry::run(&self.source, || self.source.all_offsets(&partitions, Bound::LastStable)).await?;
+        let deadline = Instant::now() + LAG_MAX;
+        loop {
+            let copied = describe(&self.admin(), on_target(topics)).await?;
+            let mut all = partitions.iter().zip(&ends).zip(&copied);
+            let reason = match all.find(|((_, end), copied)| copied.end < **end || !copied.stopped.is_empty()) {
+                None => return Ok(()),
+                Some((((topic, index), _), copied)) if !copied.stopped.is_empty() => {
+                    format!("{topic}/{index} has stopped: {}", copied.stopped)
+                }
+                Some(_) if Instant::now() < deadline => {
+                    sleep(POLL_INTERVAL).await;
+                    continue;
+                }
+                Some((((topic, index), end), copied)) => format!(
+                    "{topic}/{index} is more than {} s behind the source, by {} offsets; check that `esker mirror run` is \
+                     running, and wait with `esker mirror status --wait`",
+                    LAG_MAX.as_secs(),
+                    end - copied.end
+                ),
+            };
+            return Err(Error::Rejected(format!("cannot promote: {reason}")));
+        }
+    }
+
+    /// Records in a partition that the target lacks would stay behind.
+    fn check_partitions(&self, topics: &[Topic]) -> Result<()> {
+        let layout = self.source.layout();
+        for topic in topics {
+            topic.check_source(&layout)?;
+            let (name, here, there) = (topic.name(), topic.partitions(), layout.topics[&topic.at_source].partitions());
+            if here != there {
+                return Err(Error::Rejected(format!(
+                    "cannot promote: {name} has {here} partitions, and its source has {there}"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fences the source, waits until the target has everything (M5), and copies group offsets. Returns the source's ends.
+    async fn drain(
+        &self,
+        topics: &[Topic],
+        fence: &[Acl],
+        options: Promote,
+        waiting: &mut String,
+        progress: Progress<'_>,
+    ) -> Result<Vec<Offset>> {
+        if !fence.is_empty() {
+            Retry::run(&self.source, || self.source.create_acls(fence)).await?;
+            progress("fenced the source: its producers now get an authorization error");
+        }
+        let (started, partitions, mut drain) = (Instant::now(), at_source(topics), Drain::default());
+        // The metadata for whose leaders the fence is confirmed. A retry replaces it.
+        let mut confirmed = None;
+        let ends = loop {
+            let observe = || async {
+                let layout = self.source.layout();
+                let is_confirmed = confirmed.as_ref().is_some_and(|known| std::sync::Arc::ptr_eq(known, &layout));
+                let fenced = options.producers_stopped || is_confirmed || self.is_fenced(topics).await?;
+                let stable = self.source.all_offsets(&partitions, Bound::LastStable).await?;
+                let high = self.source.all_offsets(&partitions, Bound::HighWatermark).await?;
+                let copied = describe(&self.admin(), on_target(topics)).await?;
+                let ends = stable.into_iter().zip(high).zip(copied);
+                let ends = ends.map(|((last_stable, high_watermark), copied)| Ends {
+                    last_stable,
+                    high_watermark,
+                    copied: copied.end,
+                });
+                Ok::<_, Error>((fenced.then_some(layout), ends.collect::<Vec<_>>()))
+            };
+            let (fenced, ends) = Retry::run(&self.source, observe).await?;
+            confirmed = fenced;
+            if drain.observe::<AllRules>(started.elapsed(), confirmed.is_some(), &ends) {
+                break ends;
+            }
+            let first = |has: fn(&Ends) -> bool| {
+                ends.iter().position(has).map(|at| format!("{}/{}", partitions[at].0, partitions[at].1))
+            };
+            *waiting = match (first(|e| e.last_stable < e.high_watermark), first(|e| e.copied != e.high_watermark)) {
+                _ if confirmed.is_none() => "the fence to reach every leader".to_owned(),
+                (Some(partition), _) => format!("an open transaction in {partition}"),
+                (None, Some(partition)) => format!("the mirror to copy the end of {partition}"),
+                (None, None) => "the source's producers to stop".to_owned(),
+            };
+            sleep(POLL_INTERVAL).await;
+        };
+        *waiting = "the group offsets".to_owned();
+        self.source.refresh().await?;
+        self.check_partitions(topics)?;
+        for problem in GroupSync::once(self, topics).await? {
+            progress(&format!("warning: {problem}; `esker mirror run` keeps trying"));
+        }
+        Ok(ends.iter().map(|ends| ends.high_watermark).collect())
+    }
+}
+
+/// Promotes these mirror topics of the target as they are. Records that were not copied are lost.
+pub async fn failover(admin: &Admin, names: &[String]) -> Result<Vec<Promoted>> {
+    let mut topics = admin.list_mirrors().await?;
+    topics.retain(|topic| names.contains(&topic.name));
+    let change = |topic: &MirrorTopic| MirrorChange::new(&topic.name, &topic.id, topic.state(), MirrorState::Promoted);
+    admin.set_mirror(topics.iter().map(change).collect()).await?;
+    recorded_ends(admin, names.to_vec()).await
+}
+
+/// `from` None: each topic's current state.
+pub fn changes(topics: &[Topic], from: Option<MirrorState>, to: MirrorState) -> Vec<MirrorChange> {
+    topics
+        .iter()
+        .map(|topic| MirrorChange::new(topic.name(), &topic.on_target.id, from.unwrap_or(topic.state()), to))
+        .collect()
+}
+
+/// Waits until every leader has recorded its end, after which it accepts producers.
+async fn recorded_ends(admin: &Admin, names: Vec<String>) -> Result<Vec<Promoted>> {
+    let deadline = Instant::now() + CUT_OVER_MAX;
+    loop {
+        let mut topics = admin.list_mirrors().await?;
+        topics.retain(|topic| names.contains(&topic.name));
+        match topics.iter().find(|topic| topic.mirrored_to.iter().any(|end| *end < 0)) {
+            None => {
+                return Ok(topics
+                    .into_iter()
+                    .map(|topic| Promoted { topic: topic.name, mirrored_to: topic.mirrored_to })
+                    .collect());
+            }
+            Some(topic) if Instant::now() > deadline => {
+                let name = &topic.name;
+                return Err(Error::Rejected(format!(
+                    "{name} is promoted, but a partition is not writable yet: run `esker cluster check`"
+                )));
+            }
+            Some(_) => sleep(POLL_INTERVAL / 2).await,
+        }
+    }
+}
