@@ -26,6 +26,25 @@ impl Form {
         self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
+    /// The field without surrounding white space; empty if it is missing.
+    pub fn text(&self, name: &str) -> &str {
+        self.get(name).unwrap_or_default().trim()
+    }
+
+    /// Whether a checkbox is checked.
+    pub fn is_on(&self, name: &str) -> bool {
+        !self.text(name).is_empty()
+    }
+
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// The field, if it differs from what the page showed. Sending only these keeps the changes of other users.
+    pub fn changed(&self, name: &str) -> Option<&str> {
+        Some(self.text(name)).filter(|text| *text != self.text(&format!("was.{name}")))
+    }
+
     pub fn need(&self, name: &str) -> Result<&str, Trouble> {
         self.get(name).ok_or_else(|| Trouble::bad(format!("the field {name} is missing")))
     }

@@ -56,6 +56,11 @@ impl<T: Send + Sync + 'static> Fresh<T> {
         self.last.lock().take_if(|(at, _)| at.elapsed() > OLD);
     }
 
+    /// Makes the next caller fetch, after a change.
+    pub fn clear(&self) {
+        *self.last.lock() = None;
+    }
+
     async fn store<E>(&self, fetch: impl Future<Output = Result<T, E>>) -> Result<Arc<T>, E> {
         let value = Arc::new(fetch.await?);
         *self.last.lock() = Some((Instant::now(), value.clone()));

@@ -5,6 +5,7 @@
 //!
 //! [`Console::answer`] answers one request, for whoever has an HTTP server already; [`Door`] is one.
 
+pub mod acl;
 mod api;
 pub mod bill;
 mod caller;
@@ -16,12 +17,14 @@ mod form;
 mod fresh;
 mod growth;
 mod guard;
+mod history;
 mod keys;
 mod link;
 mod pages;
 mod public_url;
 pub mod record;
 mod records;
+mod scan;
 mod segments;
 mod sessions;
 pub mod start;

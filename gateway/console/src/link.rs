@@ -13,6 +13,7 @@ use crate::draw::cluster::by_number;
 use crate::events::{self, Event};
 use crate::fresh::Fresh;
 use crate::growth::Growth;
+use crate::history::{History, Subject, Values};
 
 /// No topic can have this name: to ask for it shows who may ask at all.
 const NO_TOPIC: &str = "__";
@@ -30,6 +31,7 @@ pub struct Link {
     bill: Arc<Fresh<Bill>>,
     events: Arc<Fresh<Vec<Event>>>,
     growth: Arc<Mutex<Growth>>,
+    history: Arc<History>,
 }
 
 /// What the list of topics tells of one.
@@ -55,8 +57,8 @@ impl Link {
             (Some(identity), None) => Client::connect_by(config, identity).await?,
             (None, None) => Client::connect(config).await?,
         };
-        let (status, topics, groups, usage, bill, events, growth) = Default::default();
-        Ok(Self { client, status, topics, groups, usage, bill, events, growth })
+        let (status, topics, groups, usage, bill, events, growth, history) = Default::default();
+        Ok(Self { client, status, topics, groups, usage, bill, events, growth, history })
     }
 
     /// A few seconds old at most.
@@ -122,6 +124,17 @@ impl Link {
     /// Bytes by which bookies and bucket grow in a second.
     pub fn growth(&self) -> (Option<u64>, Option<u64>) {
         self.growth.lock().pace()
+    }
+
+    /// Throughput and lag since this session first showed a chart, up to an hour.
+    pub fn history(&self, subject: Subject<'_>) -> Vec<(i64, Values)> {
+        self.history.of(self.client.admin(), subject)
+    }
+
+    /// Drops the cached lists, after the user has changed what is in them.
+    pub fn refresh_lists(&self) {
+        self.topics.clear();
+        self.groups.clear();
     }
 
     /// The login has ended: the cluster lets this user do nothing any more.

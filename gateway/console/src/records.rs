@@ -33,8 +33,7 @@ pub struct Page {
     pub log_start: Offset,
     /// Exclusive.
     pub end: Offset,
-    /// Where the page begins and, exclusive, ends: there may be offsets without a record.
-    pub from: Offset,
+    /// Where the page ends, exclusive: there may be offsets without a record.
     pub next: Offset,
     pub records: Vec<StoredRecord>,
     /// Its records are parts of a batch in memory.
@@ -55,7 +54,7 @@ pub async fn read(client: &Client, topic: &str, partition: u32, at: At, count: u
     };
     let from = from.clamp(ends.log_start.min(ends.high_watermark), ends.high_watermark);
     let (log_start, end) = (ends.log_start, ends.high_watermark);
-    let mut page = Page { log_start, end, from, next: from, records: Vec::new(), _turn: turn };
+    let mut page = Page { log_start, end, next: from, records: Vec::new(), _turn: turn };
     if from >= ends.high_watermark {
         return Ok(page);
     }

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use esker_client::{Error, ErrorCode, ReadError, ResetError};
+use esker_client::{Error, ErrorCode, ReadError, ResetError, SendError};
 
 pub const ENDED: &str = "Your session has expired. Log in again.";
 
@@ -82,6 +82,17 @@ impl From<ReadError> for Trouble {
             ReadError::Client(error) => error.into(),
             ReadError::Refused(remote) => Error::Refused(remote).into(),
             other => Self::new(StatusCode::CONFLICT, other.to_string()),
+        }
+    }
+}
+
+impl From<SendError> for Trouble {
+    fn from(error: SendError) -> Self {
+        match error {
+            SendError::Client(error) => error.into(),
+            SendError::Refused(remote) => Error::Refused(remote).into(),
+            SendError::UnknownPartition(_) | SendError::TooLarge { .. } => Self::bad(error.to_string()),
+            other => Self::new(StatusCode::BAD_GATEWAY, other.to_string()),
         }
     }
 }

@@ -1,32 +1,12 @@
-//! `esker acl`: who may do what.
+//! `esker acl`.
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Error, Result, bail};
 use esker_client::native::{AclInfo, FilterAcls};
+use esker_console::acl::{ALLOW, DENY, OPERATIONS, named, number, resource, spell};
 use serde_json::json;
 
 use super::{connect, table};
 use crate::args::{Acl, Rule, Which};
-
-/// By Kafka's numbers.
-const RESOURCES: [(&str, u32); 4] = [("topic", 2), ("group", 3), ("cluster", 4), ("transaction", 5)];
-const OPERATIONS: [(&str, u32); 11] = [
-    ("all", 2),
-    ("read", 3),
-    ("write", 4),
-    ("create", 5),
-    ("delete", 6),
-    ("alter", 7),
-    ("describe", 8),
-    ("cluster-action", 9),
-    ("describe-configs", 10),
-    ("alter-configs", 11),
-    ("idempotent-write", 12),
-];
-const CLUSTER: &str = "kafka-cluster";
-const LITERAL: u32 = 3;
-const PREFIXED: u32 = 4;
-const DENY: u32 = 2;
-const ALLOW: u32 = 3;
 
 pub async fn run(command: Acl) -> Result<()> {
     match command {
@@ -51,7 +31,7 @@ pub async fn run(command: Acl) -> Result<()> {
 }
 
 async fn create(rule: Rule, permission: u32) -> Result<()> {
-    let (resource, pattern, name) = resource(&rule.resource)?;
+    let (resource, pattern, name) = resource(&rule.resource).map_err(Error::msg)?;
     let acl = |operation: &String| {
         Ok(AclInfo {
             resource,
@@ -59,7 +39,7 @@ async fn create(rule: Rule, permission: u32) -> Result<()> {
             name: name.clone(),
             principal: rule.principal.clone(),
             host: rule.host.clone(),
-            operation: number(&OPERATIONS, operation, "operation")?,
+            operation: number(&OPERATIONS, operation, "operation").map_err(Error::msg)?,
             permission,
         })
     };
@@ -69,45 +49,13 @@ async fn create(rule: Rule, permission: u32) -> Result<()> {
     Ok(())
 }
 
-fn number(known: &[(&str, u32)], text: &str, what: &str) -> Result<u32> {
-    let found = known.iter().find(|(name, _)| *name == text).map(|(_, number)| *number);
-    let names: Vec<&str> = known.iter().map(|(name, _)| *name).collect();
-    found.ok_or_else(|| anyhow!("unknown {what} {text:?}; expected one of {}", names.join(", ")))
-}
-
-/// Kind, pattern and name. `*` alone is a name that means all.
-fn resource(text: &str) -> Result<(u32, u32, String)> {
-    let (kind, name) = text.split_once(':').unwrap_or((text, ""));
-    let resource = number(&RESOURCES, kind, "kind of resource")?;
-    match name.strip_suffix('*') {
-        _ if kind == "cluster" && name.is_empty() => Ok((resource, LITERAL, CLUSTER.to_owned())),
-        _ if name.is_empty() || kind == "cluster" => {
-            bail!("invalid resource {text:?}: expected TYPE:NAME, such as topic:orders, or cluster")
-        }
-        Some(prefix) if !prefix.is_empty() => Ok((resource, PREFIXED, prefix.to_owned())),
-        _ => Ok((resource, LITERAL, name.to_owned())),
-    }
-}
-
 fn filter(which: &Which) -> Result<FilterAcls> {
     let mut filter = FilterAcls { principal: which.principal.clone(), ..FilterAcls::default() };
     if let Some(text) = &which.resource {
-        let (kind, pattern, name) = resource(text)?;
+        let (kind, pattern, name) = resource(text).map_err(Error::msg)?;
         (filter.resource, filter.pattern, filter.name) = (Some(kind), Some(pattern), Some(name));
     }
     Ok(filter)
-}
-
-fn named(known: &[(&str, u32)], number: u32) -> String {
-    let found = known.iter().find(|(_, known)| *known == number);
-    found.map_or_else(|| number.to_string(), |(name, _)| (*name).to_owned())
-}
-
-fn spell(acl: &AclInfo) -> String {
-    match named(&RESOURCES, acl.resource).as_str() {
-        "cluster" => "cluster".to_owned(),
-        kind => format!("{kind}:{}{}", acl.name, if acl.pattern == PREFIXED { "*" } else { "" }),
-    }
 }
 
 fn show(acls: &[AclInfo], json: bool) {
@@ -129,20 +77,4 @@ fn show(acls: &[AclInfo], json: bool) {
     };
     let rows: Vec<_> = acls.iter().map(row).collect();
     table::print(&["RULE", "PRINCIPAL", "OPERATION", "RESOURCE", "HOST"], &rows);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn resources_are_read_as_they_are_shown() {
-        for text in ["topic:orders", "topic:ord*", "topic:*", "group:a:b", "transaction:x", "cluster"] {
-            let (resource, pattern, name) = resource(text).unwrap();
-            assert_eq!(spell(&AclInfo { resource, pattern, name, ..AclInfo::default() }), text);
-        }
-        for wrong in ["orders", "topic", "topic:", "cluster:x", "user:ann"] {
-            assert!(resource(wrong).is_err(), "{wrong}");
-        }
-    }
 }

@@ -1,5 +1,7 @@
 //! The console as a browser and as programs meet it, on real clusters.
 
+mod daily;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};

@@ -7,10 +7,13 @@ use esker_client::native::{GroupInfo, GroupMember};
 use esker_client::{OffsetChange, PartitionLag, Start};
 use serde::Deserialize;
 
-use super::render;
+use super::sheet::{Panel, Sheet};
 use super::top::Top;
+use super::{render, see_other};
 use crate::caller::Caller;
+use crate::draw::chart::Chart;
 use crate::form::{Form, Params};
+use crate::history::Subject;
 use crate::start::typed;
 use crate::text::{link, number};
 use crate::trouble::Trouble;
@@ -34,6 +37,7 @@ struct Group {
     all: usize,
     /// None: it has not said yet how far it is.
     lag: Option<i64>,
+    charts: Vec<Chart>,
 }
 
 pub async fn show(caller: Caller, Params(Which { name }): Params<Which>) -> Result<Response, Trouble> {
@@ -45,7 +49,22 @@ pub async fn show(caller: Caller, Params(Which { name }): Params<Which>) -> Resu
     places.sort_by_key(|place| std::cmp::Reverse(place.lag()));
     places.truncate(ROWS_MAX);
     let (info, members) = (described.group.unwrap_or_default(), described.members);
-    render(&Group { top: Top::of(&caller, "groups").await, name, info, members, places, all, lag })
+    let charts = Chart::of_group(&caller.link.history(Subject::Group(&name)));
+    render(&Group { top: Top::of(&caller, "groups").await, name, info, members, places, all, lag, charts })
+}
+
+pub async fn confirm_delete(caller: Caller, Params(Which { name }): Params<Which>) -> Result<Response, Trouble> {
+    let panel = Panel::new("Delete the group", format!("/group/delete?name={}", link(&name)), "Delete group")
+        .intro("This deletes the committed offsets, and cannot be undone. The group must have no members.")
+        .dangerous();
+    let sheet = Sheet::new(&caller, "groups", format!("Delete group {name}?")).await;
+    render(&sheet.under("Groups", "/groups").under(&name, &format!("/group?name={}", link(&name))).panel(panel))
+}
+
+pub async fn delete(caller: Caller, Params(Which { name }): Params<Which>) -> Result<Response, Trouble> {
+    caller.link.client.admin().delete_group(&name).await?;
+    caller.link.refresh_lists();
+    Ok(see_other("/groups"))
 }
 
 /// None: nothing is committed.
@@ -95,9 +114,9 @@ impl Preview {
 fn change(of: &OffsetChange) -> String {
     match of.from.map(|from| from.saturating_sub(of.to)) {
         None => "new".to_owned(),
-        Some(0) => "stays".to_owned(),
+        Some(0) => "unchanged".to_owned(),
         Some(again @ 1..) => format!("{} again", number(again)),
-        Some(skipped) => format!("{} left out", number(skipped.saturating_neg())),
+        Some(skipped) => format!("{} skipped", number(skipped.saturating_neg())),
     }
 }
 
@@ -147,6 +166,6 @@ mod tests {
             of.from = from;
             change(&of)
         });
-        assert_eq!(changes, ["new", "stays", "1,000 again", "10 left out"]);
+        assert_eq!(changes, ["new", "unchanged", "1,000 again", "10 skipped"]);
     }
 }

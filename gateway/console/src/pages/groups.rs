@@ -82,8 +82,8 @@ async fn measure(admin: &Admin, info: GroupInfo) -> Group {
 pub fn state(group: &GroupInfo) -> &str {
     match group.state.as_str() {
         "Empty" => "no consumers",
-        "Stable" => "reading",
-        "Dead" => "gone",
+        "Stable" => "stable",
+        "Dead" => "deleted",
         "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => "rebalancing",
         other => other,
     }

@@ -1,6 +1,8 @@
 //! Pages for people. Only templates make HTML, and whatever they are given stays text.
 
+mod acls;
 mod costs;
+mod deleted;
 mod files;
 mod group;
 mod groups;
@@ -9,10 +11,16 @@ mod messages;
 mod meter;
 mod node;
 mod overview;
+mod produce;
+mod quotas;
+mod settings;
+mod sheet;
 mod subscriptions;
+mod tabs;
 mod top;
 mod topic;
 mod topics;
+mod users;
 mod watch;
 
 use std::sync::Arc;
@@ -38,8 +46,16 @@ pub fn routes() -> Router<Arc<Callers>> {
         .route("/topics", get(topics::show))
         .route("/topics/{topic}", get(topic::show))
         .route("/topics/{topic}/move", post(topic::move_partition))
+        .route("/create-topic", get(settings::new_topic).post(settings::create))
+        .route("/topics/{topic}/settings", get(settings::show).post(settings::configure))
+        .route("/topics/{topic}/partitions", post(settings::add_partitions))
+        .route("/topics/{topic}/delete", post(settings::delete))
+        .route("/deleted-topics", get(deleted::show))
+        .route("/undelete", get(deleted::confirm).post(deleted::undelete))
+        .route("/topics/{topic}/produce", get(produce::show).post(produce::send))
         .route("/topics/{topic}/messages", get(messages::show))
         .route("/topics/{topic}/bytes", get(messages::bytes))
+        .route("/group/delete", get(group::confirm_delete).post(group::delete))
         .route("/groups", get(groups::show))
         .route("/group", get(group::show))
         .route("/group/reset", get(group::preview).post(group::reset))
@@ -50,6 +66,14 @@ pub fn routes() -> Router<Arc<Callers>> {
         .route("/costs", get(costs::show))
         .route("/conditions", get(watch::conditions))
         .route("/events", get(watch::events))
+        .route("/users", get(users::list).post(users::create))
+        .route("/user", get(users::show).post(users::alter))
+        .route("/user/delete", post(users::delete))
+        .route("/acls", get(acls::list).post(acls::create))
+        .route("/acls/delete", get(acls::confirm).post(acls::delete))
+        .route("/quotas", get(quotas::list).post(quotas::create))
+        .route("/quota", get(quotas::show).post(quotas::alter))
+        .route("/status-line", get(sheet::status_line))
         .route(LOGIN, get(login::show).post(login::log_in))
         .route("/logout", post(login::log_out))
         .route("/assets/{name}", get(files::asset))

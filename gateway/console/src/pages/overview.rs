@@ -6,7 +6,9 @@ use super::meter::{Figure, figures};
 use super::render;
 use super::top::Top;
 use crate::caller::Caller;
+use crate::draw::chart::Chart;
 use crate::draw::cluster::{self, Stage};
+use crate::history::Subject;
 use crate::link::Topic;
 use crate::text;
 use crate::trouble::Trouble;
@@ -18,6 +20,7 @@ struct Overview {
     /// None: this user may not see the cluster as a whole.
     picture: Option<Picture>,
     figures: Vec<Figure>,
+    charts: Vec<Chart>,
 }
 
 struct Picture {
@@ -49,7 +52,8 @@ pub async fn show(caller: Caller) -> Result<Response, Trouble> {
         Err(error) if error.code() == Some(esker_client::ErrorCode::NotAuthorized) => None,
         Err(error) => return Err(error.into()),
     };
-    render(&Overview { top: Top::of(&caller, "overview").await, picture, figures })
+    let charts = Chart::of_traffic(&caller.link.history(Subject::Cluster), "Highest lag in a topic");
+    render(&Overview { top: Top::of(&caller, "overview").await, picture, figures, charts })
 }
 
 impl Picture {

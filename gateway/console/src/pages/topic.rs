@@ -11,11 +11,14 @@ use esker_client::{Admin, Start};
 use futures_util::{StreamExt, stream};
 use serde::Deserialize;
 
+use super::tabs::{self, Tab};
 use super::top::Top;
 use super::{Pager, render};
 use crate::caller::Caller;
+use crate::draw::chart::Chart;
 use crate::draw::segments::{Bar, bars};
 use crate::form::{Form, Params};
+use crate::history::Subject;
 use crate::segments::newest;
 use crate::text::{link, number};
 use crate::trouble::Trouble;
@@ -37,6 +40,8 @@ pub struct Asked {
 struct Topic {
     top: Top,
     name: String,
+    tabs: Vec<Tab>,
+    charts: Vec<Chart>,
     partitions: u32,
     /// Set if the topic is or was a mirror.
     mirror: Option<Mirror>,
@@ -90,11 +95,25 @@ pub async fn show(caller: Caller, Path(name): Path<String>, Params(asked): Param
     let others = gateways.iter().filter(could).map(|gateway| gateway.name.clone()).collect();
     let top = Top::of(&caller, "topics").await;
     let partitions = topic.partition_count;
-    render(&Topic { top, name, partitions, mirror, settings: topic.settings, rows, pager, picked, others })
+    let charts = Chart::of_traffic(&caller.link.history(Subject::Topic(&name)), "Lag of the slowest group");
+    let tabs = tabs::of_topic(&name, "");
+    render(&Topic {
+        top,
+        name,
+        tabs,
+        charts,
+        partitions,
+        mirror,
+        settings: topic.settings,
+        rows,
+        pager,
+        picked,
+        others,
+    })
 }
 
 /// What somebody sees who has chosen no partition.
-pub fn first_filled(topic: &TopicInfo) -> u32 {
+fn first_filled(topic: &TopicInfo) -> u32 {
     topic.partitions.iter().find(|partition| partition.segments > 0).map_or(0, |partition| partition.index)
 }
 
@@ -222,6 +241,8 @@ mod tests {
         let page = Topic {
             top: Top { page: "topics", health: Health::new("ok", evil()), user: Some(evil()), token: evil() },
             name: evil(),
+            tabs: tabs::of_topic(&evil(), ""),
+            charts: Vec::new(),
             partitions: 1,
             mirror: Some(Mirror { topic, leader: Some(leader) }),
             settings: vec![KeyValue::new(evil(), evil())],

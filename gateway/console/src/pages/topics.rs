@@ -3,6 +3,7 @@ use axum::response::Response;
 use esker_client::native::{Usage, UsageRow};
 use serde::Deserialize;
 
+use super::tabs::{self, Tab};
 use super::top::Top;
 use super::{Pager, render};
 use crate::caller::Caller;
@@ -27,6 +28,7 @@ pub struct Asked {
 #[template(path = "topics.html")]
 struct Topics {
     top: Top,
+    tabs: Vec<Tab>,
     asked: Asked,
     topics: Vec<(Topic, [String; 5])>,
     found: usize,
@@ -42,7 +44,8 @@ pub async fn show(caller: Caller, Params(asked): Params<Asked>) -> Result<Respon
     let row = |topic: &&Topic| ((*topic).clone(), numbers(usage.as_deref(), &topic.name));
     let topics = pager.cut(&found, TOPICS_MAX).iter().map(row).collect();
     let all = all.iter().filter(|topic| asked.internal || !topic.internal).count();
-    render(&Topics { top: Top::of(&caller, "topics").await, found: found.len(), all, topics, asked, pager })
+    let tabs = tabs::of_topics("/topics");
+    render(&Topics { top: Top::of(&caller, "topics").await, tabs, found: found.len(), all, topics, asked, pager })
 }
 
 /// In, out, on bookies, in the bucket, and lag. A dash for nothing, a question mark for what is not known.

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use esker_console::{Console, Door};
 use esker_metadata_core::rights::ResourceKind;
+use esker_types::TopicId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
@@ -101,7 +102,7 @@ fn routes() -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_console_route_needs_exactly_the_acls_of_its_calls() {
-    let rows = [pages(), api()].into_iter().flatten().collect();
+    let rows = [pages(), topic_forms(), security_forms(), api()].into_iter().flatten().collect();
     check::<ConsoleRoutes>(&mut Cluster::start().await, rows, routes()).await;
 }
 
@@ -134,6 +135,68 @@ fn pages() -> Vec<Row<Http>> {
         row("Read:Group Read:Topic", Offsets, |f| {
             post(f, "/group/reset", format!("name={}&plan={}+0+1", f.group(), f.topic()))
         }),
+    ]
+}
+
+/// A form whose URL has a query.
+fn post_to(f: &Fixture, route: &'static str, query: &str, body: &str) -> Http {
+    Http { method: "post", body: body.to_owned(), ..get(f, route, query) }
+}
+
+fn deleted(f: &Fixture) -> String {
+    format!("?name={}&id={}", f.topic(), TopicId(f.topic_id.0))
+}
+
+fn topic_forms() -> Vec<Row<Http>> {
+    use Setup::{Deleted, Nothing, Offsets, Topic};
+    vec![
+        row("", Nothing, |f| get(f, "/status-line", "")),
+        row("Read:Topic", Topic, |f| get(f, "/topics/{topic}/messages", "?q=PAY&from=-1h"))
+            .shows(|_| "payload".to_owned()),
+        row("Read:Topic", Topic, |f| get(f, "/topics/{topic}/messages", "?cursor=0-0-&tail=true"))
+            .shows(|_| "payload".to_owned()),
+        row("", Nothing, |f| get(f, "/create-topic", "")),
+        row("Create:Topic|Create:Cluster", Nothing, |f| post(f, "/create-topic", format!("name={}", f.topic()))),
+        row("Describe:Topic DescribeConfigs:Topic", Topic, |f| get(f, "/topics/{topic}/settings", ""))
+            .shows(|_| "retention.ms".to_owned()),
+        row("AlterConfigs:Topic", Topic, |f| post(f, "/topics/{topic}/settings", "config.retention.ms=7d".to_owned())),
+        row("Alter:Topic", Topic, |f| post(f, "/topics/{topic}/partitions", "partitions=2".to_owned())),
+        row("Delete:Topic|Delete:Cluster", Topic, |f| {
+            post(f, "/topics/{topic}/delete", format!("confirm={}", f.topic()))
+        }),
+        row("Describe:Topic|Delete:Cluster", Deleted, |f| get(f, "/deleted-topics", "")).shows(Fixture::topic),
+        row("", Nothing, |f| get(f, "/undelete", &deleted(f))),
+        row("Delete:Topic|Delete:Cluster Create:Topic|Create:Cluster", Deleted, |f| {
+            post_to(f, "/undelete", &deleted(f), "as=")
+        }),
+        row("Describe:Topic", Topic, |f| get(f, "/topics/{topic}/produce", "")),
+        row("Write:Topic", Topic, |f| post(f, "/topics/{topic}/produce", "value=hello".to_owned())),
+        row("", Nothing, |f| get(f, "/group/delete", "?name={group}")),
+        row("Delete:Group", Offsets, |f| post_to(f, "/group/delete", "?name={group}", "")),
+    ]
+}
+
+fn security_forms() -> Vec<Row<Http>> {
+    use Setup::Nothing;
+    const ACL: &str = "?principal=User:bob&resource=2&pattern=3&name=orders&operation=3";
+    vec![
+        row("Describe:Cluster", Nothing, |f| get(f, "/users", "")),
+        row("Alter:Cluster", Nothing, |f| post(f, "/users", "name=bob&password=secret".to_owned())),
+        row("Describe:Cluster", Nothing, |f| get(f, "/user", "?name=bob")),
+        row("Alter:Cluster", Nothing, |f| post_to(f, "/user", "?name=bob", "disabled=on")),
+        row("Alter:Cluster", Nothing, |f| post_to(f, "/user/delete", "?name=bob", "confirm=on")),
+        row("Describe:Cluster", Nothing, |f| get(f, "/acls", "")),
+        row("Alter:Cluster", Nothing, |f| post(f, "/acls", "principal=User:bob&role=producer&topic=orders".to_owned())),
+        // Each grant replaces all ACLs.
+        row("Describe:Cluster", Nothing, |f| get(f, "/acls/delete", ACL)).fails_with(404),
+        row("Alter:Cluster", Nothing, |f| post_to(f, "/acls/delete", ACL, "")),
+        row("DescribeConfigs:Cluster", Nothing, |f| get(f, "/quotas", "")),
+        row("AlterConfigs:Cluster", Nothing, |f| {
+            post(f, "/quotas", "kind=user&name=bob&producer_byte_rate=1MB".to_owned())
+        }),
+        row("DescribeConfigs:Cluster", Nothing, |f| get(f, "/quota", "?user=bob")),
+        row("AlterConfigs:Cluster", Nothing, |f| post_to(f, "/quota", "?user=bob", "consumer_byte_rate=1MB")),
+        row("AlterConfigs:Cluster", Nothing, |f| post_to(f, "/quota", "?user=bob", "delete=on")),
     ]
 }
 

@@ -5,11 +5,13 @@ use std::fmt::Write;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use crate::scan::Part;
+
 /// Of one key, value or header; the rest is for the download.
 const TEXT_MAX: usize = 16 << 10;
 const HEX_MAX: usize = 2 << 10;
-/// What is longer is folded up at first.
-const LONG: usize = 600;
+/// Characters in the row of a record that is not expanded.
+const PREVIEW: usize = 200;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -34,6 +36,8 @@ impl View {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown {
     pub text: String,
+    /// The beginning, on one line.
+    pub preview: String,
     /// Of all, in bytes.
     pub len: usize,
     pub is_cut: bool,
@@ -49,19 +53,21 @@ impl Shown {
         };
         let len = bytes.len();
         match text {
-            Some(text) => Self { text, len, is_cut: len > TEXT_MAX, is_hex: false },
-            None => Self { text: hex(&bytes[..len.min(HEX_MAX)]), len, is_cut: len > HEX_MAX, is_hex: true },
+            Some(text) => {
+                let start = String::from_utf8_lossy(&bytes[..len.min(4 * PREVIEW)]);
+                let preview = start.chars().take(PREVIEW).map(|c| if c == '\n' { ' ' } else { c }).collect();
+                Self { text, preview, len, is_cut: len > TEXT_MAX, is_hex: false }
+            }
+            None => {
+                let preview =
+                    bytes.iter().take(PREVIEW / 3).map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" ");
+                Self { text: hex(&bytes[..len.min(HEX_MAX)]), preview, len, is_cut: len > HEX_MAX, is_hex: true }
+            }
         }
     }
 
-    pub fn is_long(&self) -> bool {
-        self.text.len() > LONG
-    }
-
-    /// The beginning, for what is folded up.
-    pub fn begin(&self) -> &str {
-        let end = self.text.char_indices().map(|(at, _)| at).take_while(|at| *at <= 80).last().unwrap_or(0);
-        self.text[..end].lines().next().unwrap_or_default()
+    pub fn of_part(part: &Part, view: View) -> Self {
+        Self { len: part.len, ..Self::of(&part.bytes, view) }
     }
 }
 
@@ -159,7 +165,7 @@ mod tests {
         let long = shown_of(&"ü".repeat(20_000));
         assert!(long.is_cut && !long.is_hex && long.text.len() <= TEXT_MAX && long.len == 40_000);
         let odd = shown_of(&format!("x{}", "ü".repeat(20_000)));
-        assert!(odd.is_cut && !odd.is_hex && odd.begin().len() <= 80);
+        assert!(odd.is_cut && !odd.is_hex && odd.preview.chars().count() == PREVIEW);
         assert!(Shown::of(&[0; 5_000], View::Hex).is_cut);
     }
 

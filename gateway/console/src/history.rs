@@ -1,0 +1,159 @@
+//! Throughput and lag over time. The cluster keeps no history, so each session samples what its user may see.
+
+use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use esker_client::Admin;
+use esker_client::native::UsageBy;
+use parking_lot::Mutex;
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The first samples come sooner, so that a new chart shows a line within seconds.
+const FIRST_INTERVAL: Duration = Duration::from_secs(2);
+const FIRST_SAMPLES: usize = 5;
+/// Samples are kept so long, and sampling continues so long after a chart was last shown.
+const KEPT: Duration = Duration::from_secs(3_600);
+/// A sample holds the largest topics and groups, and those that were shown last.
+const LARGEST: usize = 100;
+const WATCHED: usize = 16;
+
+/// Of a topic: bytes per second in and out, and the lag of its slowest group. Of a group: lag in records and seconds.
+pub type Values = [u64; 3];
+
+#[derive(Clone, Copy, Debug, Hash)]
+pub enum Subject<'a> {
+    /// The sum of the topics, and the highest lag.
+    Cluster,
+    Topic(&'a str),
+    Group(&'a str),
+}
+
+#[derive(Debug, Default)]
+pub struct History {
+    /// Samples hold hashes of names.
+    hasher: RandomState,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    topics: VecDeque<Sample>,
+    groups: VecDeque<Sample>,
+    watched: VecDeque<u64>,
+    /// When a chart was last shown. None: the sampler is not running.
+    shown: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Sample {
+    at_ms: i64,
+    /// Without those whose values are all 0.
+    rows: Vec<(u64, Values)>,
+    /// Otherwise the values of a missing subject are unknown.
+    is_complete: bool,
+}
+
+impl History {
+    /// The samples of a subject, oldest first. Starts sampling if it is not running.
+    pub fn of(self: &Arc<Self>, admin: Admin, subject: Subject<'_>) -> Vec<(i64, Values)> {
+        if self.watch(subject) {
+            tokio::spawn(sample(Arc::downgrade(self), admin));
+        }
+        self.series(subject)
+    }
+
+    /// Returns whether the sampler has to be started.
+    fn watch(&self, subject: Subject<'_>) -> bool {
+        let (id, mut state) = (self.hasher.hash_one(subject), self.state.lock());
+        state.watched.retain(|watched| *watched != id);
+        state.watched.push_front(id);
+        state.watched.truncate(WATCHED);
+        state.shown.replace(Instant::now()).is_none()
+    }
+
+    fn series(&self, subject: Subject<'_>) -> Vec<(i64, Values)> {
+        let (id, state) = (self.hasher.hash_one(subject), self.state.lock());
+        let samples = if matches!(subject, Subject::Group(_)) { &state.groups } else { &state.topics };
+        let point = |sample: &Sample| {
+            let values = sample.rows.iter().find(|(row, _)| *row == id).map(|(_, values)| *values);
+            Some((sample.at_ms, values.or(sample.is_complete.then_some([0; 3]))?))
+        };
+        samples.iter().filter_map(point).collect()
+    }
+
+    fn add<'a>(&self, at_ms: i64, of_groups: bool, rows: impl Iterator<Item = (Subject<'a>, Values)>) {
+        let mut rows: Vec<_> = rows.map(|(subject, values)| (self.hasher.hash_one(subject), values)).collect();
+        rows.retain(|(_, values)| *values != [0; 3]);
+        let mut state = self.state.lock();
+        let is_complete = rows.len() <= LARGEST;
+        if !is_complete {
+            let values = |id: &u64| (*id, rows.iter().find(|(row, _)| row == id).map_or([0; 3], |row| row.1));
+            let watched: Vec<_> = state.watched.iter().map(values).collect();
+            rows.sort_by_key(|(_, values)| std::cmp::Reverse(values[0].saturating_add(values[1])));
+            rows.truncate(LARGEST);
+            rows.extend(watched);
+            rows.shrink_to_fit();
+        }
+        let samples = if of_groups { &mut state.groups } else { &mut state.topics };
+        // The clock can be set back.
+        samples.retain(|sample| (1..=KEPT.as_millis() as i64).contains(&at_ms.saturating_sub(sample.at_ms)));
+        samples.push_back(Sample { at_ms, rows, is_complete });
+    }
+}
+
+/// Runs until the session ends or its charts are no longer shown. A failed request leaves a gap.
+async fn sample(history: Weak<History>, admin: Admin) {
+    for round in 0.. {
+        let (usage, groups) = tokio::join!(admin.usage(UsageBy::Topic, false), admin.list_groups());
+        let Some(history) = history.upgrade() else { return };
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+        if let Ok(usage) = usage {
+            let rows = usage.rows.iter().map(|row| {
+                let values = [row.flow.bytes_in, row.flow.bytes_out, row.lag_records.unwrap_or(0)];
+                (Subject::Topic(&row.name.name), values)
+            });
+            let total = rows.clone().fold([0_u64; 3], |[bytes_in, bytes_out, lag], (_, row)| {
+                [bytes_in.saturating_add(row[0]), bytes_out.saturating_add(row[1]), lag.max(row[2])]
+            });
+            history.add(now, false, std::iter::once((Subject::Cluster, total)).chain(rows));
+        }
+        if let Ok(groups) = groups {
+            let rows = groups.iter().map(|group| {
+                (Subject::Group(&group.name), [group.lag_records.unwrap_or(0), group.lag_seconds.unwrap_or(0), 0])
+            });
+            history.add(now, true, rows);
+        }
+        if history.state.lock().shown.take_if(|shown| shown.elapsed() > KEPT).is_some() {
+            return;
+        }
+        drop(history);
+        tokio::time::sleep(if round < FIRST_SAMPLES { FIRST_INTERVAL } else { INTERVAL }).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_topic_is_zero_and_one_that_was_left_out_is_unknown() {
+        let history = History::default();
+        let names: Vec<String> = (0..1_000).map(|n| format!("t{n}")).collect();
+        let rows = |count: usize| names[..count].iter().zip(1..).map(|(name, n)| (Subject::Topic(name), [n, 0, 0]));
+        history.add(1_000, false, rows(2));
+        assert!(history.watch(Subject::Topic("t0")) && !history.watch(Subject::Topic("idle")));
+        history.add(2_000, false, rows(1_000));
+        let series = |name| history.series(Subject::Topic(name));
+        assert_eq!(series("t999"), [(1_000, [0; 3]), (2_000, [1_000, 0, 0])]);
+        assert_eq!(series("t1"), [(1_000, [2, 0, 0])]);
+        assert_eq!(series("t0"), [(1_000, [1, 0, 0]), (2_000, [1, 0, 0])], "it is being watched");
+        assert_eq!(series("idle"), [(1_000, [0; 3]), (2_000, [0; 3])]);
+        assert_eq!(history.series(Subject::Group("t0")), []);
+        assert!(history.state.lock().topics[1].rows.len() <= LARGEST + WATCHED);
+
+        history.add(3_601_500, false, rows(1));
+        assert_eq!(series("t0").iter().map(|(at, _)| *at).collect::<Vec<_>>(), [2_000, 3_601_500]);
+    }
+}

@@ -1,0 +1,26 @@
+use crate::text::link;
+
+pub struct Tab {
+    pub label: &'static str,
+    pub to: String,
+    pub is_current: bool,
+}
+
+/// `current` is the end of the page's path.
+pub fn of_topic(topic: &str, current: &str) -> Vec<Tab> {
+    let pages = [("Overview", ""), ("Messages", "/messages"), ("Produce", "/produce"), ("Settings", "/settings")];
+    tabs(&format!("/topics/{}", link(topic)), &pages, current)
+}
+
+pub fn of_topics(current: &str) -> Vec<Tab> {
+    tabs("", &[("Active", "/topics"), ("Deleted", "/deleted-topics")], current)
+}
+
+fn tabs(prefix: &str, pages: &[(&'static str, &str)], current: &str) -> Vec<Tab> {
+    let tab = |&(label, path): &(&'static str, &str)| Tab {
+        label,
+        to: format!("{prefix}{path}"),
+        is_current: path == current,
+    };
+    pages.iter().map(tab).collect()
+}
