@@ -12,4 +12,5 @@ pub mod mirror;
 pub mod partition;
 pub mod pattern;
 pub mod producers;
+pub mod queue;
 pub mod transactions;

@@ -1,0 +1,406 @@
+//! Copies records into another topic exactly once: commit an intent, append the batch under it, ack the records (S8, S9).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use esker_types::{Offset, Rule};
+use esker_wire::batch::{BATCH_HEADER_LEN, Batch, Record, next_sequence};
+
+use super::api::{MESSAGE_BYTES_MAX, Name, Span};
+use super::context::{Context, NEVER};
+use super::copies::{self, Outgoing};
+use super::event::{Event, Forwarded, JobId, Purpose, Target};
+use super::scan::{Content, Detail, Piece};
+use super::state::{Intent, State, Write};
+use super::status::{Cause, Counters, Reason};
+use super::unacked::{Entry, Stage, merged};
+use super::window::Lane;
+
+/// A batch is closed at this size, even if the target takes more.
+const BATCH_BYTES: usize = 1 << 20;
+/// Pauses after a route or an append failed.
+const ROUTE_PAUSE_MS: i64 = 1_000;
+const APPEND_PAUSE_MS: i64 = 200;
+/// A record is given up as unfit for the target only by a route that is younger than this.
+const ROUTE_FRESH_MS: i64 = 5_000;
+
+/// What the owner of a forwarder says at each step.
+pub struct Source<'a> {
+    pub name: &'a Name,
+    /// None: the records count as forwarded without a copy.
+    pub topic: Option<&'a Arc<str>>,
+    /// Timers and check-backs up to this time may go.
+    pub due: i64,
+}
+
+struct Route {
+    topic: Arc<str>,
+    target: Target,
+    sequence: i32,
+    since: i64,
+}
+
+/// Forwards for one purpose, one batch at a time.
+pub struct Forwarder {
+    purpose: Purpose,
+    /// Dead letters carry the original.
+    pub copies: bool,
+    /// Timers count their `esker.attempts`.
+    pub counts_attempts: bool,
+    /// Number and interval of check-backs.
+    pub checks: (u16, i64),
+    pub lane: Lane,
+    route: Option<Route>,
+    /// The route or append in progress, and its topic.
+    job: Option<(JobId, Arc<str>)>,
+    /// Offsets for the next intents, ascending.
+    picked: VecDeque<Span>,
+    /// The batch of the intent.
+    batch: Option<Batch>,
+    /// After a refusal, so many records go one by one to find the refused one.
+    singles: u64,
+    /// A dead letter that the target refused. It goes as headers alone.
+    refused: Option<Offset>,
+    paused_until: i64,
+    error: Option<(Arc<str>, String)>,
+}
+
+impl Forwarder {
+    pub fn new(purpose: Purpose) -> Self {
+        Self {
+            purpose,
+            copies: true,
+            counts_attempts: false,
+            checks: (0, 0),
+            lane: Lane::default(),
+            route: None,
+            job: None,
+            picked: VecDeque::new(),
+            batch: None,
+            singles: 0,
+            refused: None,
+            paused_until: 0,
+            error: None,
+        }
+    }
+
+    pub fn awaits(&self, job: JobId) -> bool {
+        self.job.as_ref().is_some_and(|(awaited, _)| *awaited == job)
+    }
+
+    pub fn unavailable(&self) -> Option<Reason> {
+        self.error.clone().map(|(topic, error)| Reason::TargetUnavailable { topic, error })
+    }
+
+    pub fn deadline(&self, clock: i64) -> i64 {
+        self.lane.deadline(clock).min(if self.paused_until > clock { self.paused_until } else { NEVER })
+    }
+
+    pub fn pump(&mut self, cx: &mut Context, state: &mut State, counters: &mut Counters, source: &Source<'_>) {
+        while self.job.is_none() && self.paused_until <= cx.clock && self.step(cx, state, counters, source) {}
+    }
+
+    /// True: there may be another step.
+    fn step(&mut self, cx: &mut Context, state: &mut State, counters: &mut Counters, source: &Source<'_>) -> bool {
+        if let Some(intent) = state.intents.map.get(&self.purpose) {
+            // An intent for a topic that is no longer the target, and does not take it, would wait for ever.
+            let is_obsolete = self.error.is_some() && source.topic != Some(&intent.topic);
+            if is_obsolete || (self.batch.is_none() && !cx.holds(Rule::QueueIntentRepeated)) {
+                self.abandon(state);
+                return true;
+            }
+            self.send(cx, state, source);
+            return false;
+        }
+        if self.picked.is_empty() && self.candidates(state, source.due).next().is_none() {
+            self.error = None;
+            self.lane.clear();
+            return false;
+        }
+        let Some(topic) = source.topic else {
+            self.picked.clear();
+            let spans = self.pick(cx, state, source.due);
+            let records = self.settle(cx, state, counters, &spans);
+            counters.dropped += if self.purpose == Purpose::DeadLetter { records } else { 0 };
+            return true;
+        };
+        if self.route.as_ref().is_none_or(|route| route.topic != *topic) {
+            let job = self.job.insert((cx.job(source.name), topic.clone())).0;
+            let subscription = subscription(source);
+            cx.events.push(Event::Route { job, subscription, purpose: self.purpose, topic: topic.clone() });
+            return false;
+        }
+        let Some(first) = self.picked.front().map(|span| span.first) else {
+            self.picked = self.pick(cx, state, source.due).into();
+            self.lane.clear();
+            return true;
+        };
+        if self.copies && self.lane.get(first).is_none() {
+            if self.lane.can_read(cx) {
+                self.lane.clear();
+                self.lane.read(cx, source.name, self.picked.iter().copied().collect(), false, Detail::Records);
+            }
+            return false;
+        }
+        self.collect(cx, state, source);
+        true
+    }
+
+    /// First offsets of the entries to forward, the most urgent first.
+    fn candidates<'a>(&self, state: &'a State, due: i64) -> Box<dyn Iterator<Item = Offset> + 'a> {
+        let times = match self.purpose {
+            Purpose::DeadLetter => return Box::new(state.unacked.rejected.iter().copied()),
+            Purpose::Timer => &state.unacked.due,
+            Purpose::Check => &state.unacked.checks,
+        };
+        Box::new(times.range(..=(due, Offset::MAX)).map(|(_, first)| *first))
+    }
+
+    fn is_ours(&self, entry: &Entry) -> bool {
+        matches!(
+            (self.purpose, &entry.stage),
+            (Purpose::DeadLetter, Stage::Rejected { .. })
+                | (Purpose::Timer, Stage::Due(_))
+                | (Purpose::Check, Stage::Prepared { .. })
+        )
+    }
+
+    fn pick(&self, cx: &Context, state: &mut State, due: i64) -> Vec<Span> {
+        let (mut spans, mut undecided, mut left) = (Vec::new(), Vec::new(), cx.limits.forward_records);
+        for entry in self.candidates(state, due).filter_map(|first| state.unacked.at(first)) {
+            let records = entry.span.count().min(left);
+            let span = Span::new(entry.span.first, entry.span.first + records.cast_signed() - 1);
+            let is_undecided = self.purpose == Purpose::Check && entry.count >= self.checks.0;
+            let list = if is_undecided { &mut undecided } else { &mut spans };
+            list.push(span);
+            left -= records;
+            if left == 0 {
+                break;
+            }
+        }
+        undecided.into_iter().for_each(|span| reject(state, span, Cause::Undecided, ""));
+        merged(spans)
+    }
+
+    /// Makes an intent of as many picked records as are read and fit into a batch.
+    fn collect(&mut self, cx: &mut Context, state: &mut State, source: &Source<'_>) {
+        let Some((target, since)) = self.route.as_ref().map(|route| (route.target, route.since)) else { return };
+        let (mut records, mut spans, mut bytes) = (Vec::new(), Vec::new(), BATCH_HEADER_LEN);
+        let mut is_route_old = false;
+        while let Some(offset) = self.picked.front().map(|span| span.first) {
+            let piece = self.lane.get(offset).cloned();
+            if (self.copies && piece.is_none()) || (self.singles > 0 && !records.is_empty()) {
+                break;
+            }
+            if state.unacked.at(offset).is_some_and(|entry| self.is_ours(entry)) {
+                let original = piece.as_deref().and_then(|piece| record_at(piece, offset));
+                let mut record = self.outgoing(cx, state, source, (offset, original), &target);
+                let is_dead_letter = self.purpose == Purpose::DeadLetter;
+                let problem = if !is_dead_letter && original.is_none() {
+                    Some("the record cannot be decoded")
+                } else if !is_dead_letter && target.needs_key && original.is_some_and(|record| record.key.is_none()) {
+                    Some("the target topic is compacted and the record has no key")
+                } else {
+                    (!record.fits(&target)).then_some("the record exceeds max.message.bytes of the target topic")
+                };
+                if problem.is_some() && original.is_some() && cx.clock >= since + ROUTE_FRESH_MS {
+                    is_route_old = true;
+                    break;
+                }
+                let is_undecodable = piece.as_ref().is_some_and(|piece| matches!(piece.content, Content::Batch(_)));
+                match problem {
+                    Some(problem) if !is_dead_letter => {
+                        if original.is_some() || is_undecodable {
+                            reject(state, Span::one(offset), Cause::TargetRefused, problem);
+                        } else {
+                            // The log no longer has it (S16).
+                            state.unacked.take(Span::one(offset));
+                        }
+                        self.advance();
+                        continue;
+                    }
+                    Some(_) => record = self.outgoing(cx, state, source, (offset, None), &target),
+                    None => {}
+                }
+                bytes += record.bytes();
+                if !records.is_empty() && bytes > target.batch_bytes_max.min(BATCH_BYTES) {
+                    break;
+                }
+                records.push(record);
+                spans.push(Span::one(offset));
+            }
+            self.advance();
+        }
+        match &self.route {
+            Some(route) if !records.is_empty() => {
+                self.batch = Some(copies::batch(&records, cx.wall, &target, route.sequence));
+                let intent =
+                    Intent { topic: route.topic.clone(), target, sequence: route.sequence, spans: merged(spans) };
+                state.intents.set(self.purpose, Some(intent));
+                state.request_write(Write::Now);
+            }
+            _ if is_route_old => self.route = None,
+            _ => {}
+        }
+    }
+
+    fn advance(&mut self) {
+        match self.picked.front_mut() {
+            Some(span) if span.first < span.last => span.first += 1,
+            _ => drop(self.picked.pop_front()),
+        }
+    }
+
+    fn outgoing(
+        &self,
+        cx: &Context,
+        state: &State,
+        source: &Source<'_>,
+        (offset, original): (Offset, Option<&Record>),
+        target: &Target,
+    ) -> Outgoing {
+        let original = original.filter(|_| self.refused != Some(offset));
+        let copy = match (self.purpose, original) {
+            (Purpose::DeadLetter, _) if !self.copies => Outgoing::default(),
+            (_, None) => Outgoing::missing(cx, offset),
+            (Purpose::DeadLetter, Some(record)) => Outgoing::original(record),
+            (Purpose::Timer | Purpose::Check, Some(record)) => Outgoing::timer(record, self.counts_attempts),
+        };
+        let entry = || state.unacked.at(offset);
+        let copy = match self.purpose {
+            Purpose::DeadLetter => copy.dead_letter(cx, source.name, offset, entry()),
+            Purpose::Check => copy.check(cx, offset, entry().map_or(0, |entry| entry.count.saturating_add(1))),
+            Purpose::Timer => copy,
+        };
+        copy.keyed(cx, offset, target)
+    }
+
+    /// Sends the batch of the intent. A new leader first reads its records again.
+    fn send(&mut self, cx: &mut Context, state: &State, source: &Source<'_>) {
+        let Some(intent) = state.intents.map.get(&self.purpose) else { return };
+        if self.batch.is_none() {
+            let from = self.lane.end().unwrap_or(0);
+            let unread = intent.spans.iter().filter(|span| self.copies && span.last >= from);
+            let unread: Vec<Span> = unread.map(|span| Span::new(span.first.max(from), span.last)).collect();
+            if !unread.is_empty() {
+                return self.lane.read(cx, source.name, unread, false, Detail::Records);
+            }
+            let record = |offset| {
+                let original = self.lane.get(offset).and_then(|piece| record_at(piece, offset));
+                let record = self.outgoing(cx, state, source, (offset, original), &intent.target);
+                if record.fits(&intent.target) {
+                    record
+                } else {
+                    self.outgoing(cx, state, source, (offset, None), &intent.target)
+                }
+            };
+            let records: Vec<Outgoing> =
+                intent.spans.iter().flat_map(|span| span.first..=span.last).map(record).collect();
+            self.batch = Some(copies::batch(&records, cx.wall, &intent.target, intent.sequence));
+        }
+        let Some(batch) = self.batch.clone() else { return };
+        let job = self.job.insert((cx.job(source.name), intent.topic.clone())).0;
+        let (subscription, partition) = (subscription(source), intent.target.partition);
+        let event = Event::Forward { job, subscription, purpose: self.purpose, partition, batch };
+        match cx.holds(Rule::QueueIntentCommitted) {
+            true => cx.after_commit.push(event),
+            false => cx.events.push(event),
+        }
+    }
+
+    pub fn on_routed(&mut self, cx: &Context, target: Result<Target, String>) {
+        let Some((_, topic)) = self.job.take() else { return };
+        match target {
+            Ok(target) => self.route = Some(Route { topic, target, sequence: 0, since: cx.clock }),
+            Err(error) => (self.error, self.paused_until) = (Some((topic, error)), cx.clock + ROUTE_PAUSE_MS),
+        }
+    }
+
+    pub fn on_forwarded(&mut self, cx: &Context, state: &mut State, counters: &mut Counters, outcome: Forwarded) {
+        let (Some((_, topic)), Some(intent)) = (self.job.take(), state.intents.map.get(&self.purpose).cloned()) else {
+            return;
+        };
+        let records: u64 = intent.spans.iter().map(|span| span.count()).sum();
+        let first = intent.spans.first().map(|span| span.first);
+        match if cx.holds(Rule::QueueAckAfterCopy) { outcome } else { Forwarded::Committed } {
+            Forwarded::Committed => {
+                if let Some(route) = self.route.as_mut().filter(|route| route.target.producer == intent.target.producer)
+                {
+                    route.sequence = next_sequence(intent.sequence, records as i32);
+                }
+                (self.batch, self.error, self.refused) = (None, None, None);
+                self.singles = self.singles.saturating_sub(records);
+                state.intents.set(self.purpose, None);
+                self.settle(cx, state, counters, &intent.spans);
+            }
+            Forwarded::Unavailable(error) => {
+                (self.error, self.paused_until) = (Some((topic, error)), cx.clock + APPEND_PAUSE_MS);
+            }
+            Forwarded::Stale => {
+                self.abandon(state);
+                self.paused_until = cx.clock + APPEND_PAUSE_MS;
+            }
+            Forwarded::Refused(error) => {
+                self.abandon(state);
+                if records > 1 || self.singles == 0 {
+                    self.singles = records;
+                } else if self.purpose != Purpose::DeadLetter {
+                    intent.spans.iter().for_each(|span| reject(state, *span, Cause::TargetRefused, &error));
+                } else if std::mem::replace(&mut self.refused, first) == first {
+                    (self.error, self.paused_until) = (Some((topic, error)), cx.clock + ROUTE_PAUSE_MS);
+                }
+            }
+        }
+    }
+
+    /// The records stay unacked and get another intent, under another producer id.
+    fn abandon(&mut self, state: &mut State) {
+        state.intents.set(self.purpose, None);
+        (self.batch, self.route, self.error) = (None, None, None);
+        self.picked.clear();
+    }
+
+    /// The records are forwarded. Returns how many of them were still unacked.
+    fn settle(&self, cx: &Context, state: &mut State, counters: &mut Counters, spans: &[Span]) -> u64 {
+        let (ages, mut all) = (cx.ages.unwrap_or(cx.clock), 0);
+        for span in spans {
+            for entry in state.unacked.take_if(*span, |entry| self.is_ours(entry)) {
+                let records = entry.span.count();
+                all += records;
+                match entry.stage {
+                    Stage::Rejected { cause, .. } => counters.dead[cause as usize] += records,
+                    Stage::Due(at) => {
+                        counters.forwarded += records;
+                        let late_ms = ages.saturating_sub(at).max(0).unsigned_abs().saturating_mul(records);
+                        counters.late_ms = counters.late_ms.saturating_add(late_ms);
+                    }
+                    Stage::Prepared { due, .. } => {
+                        let stage = Stage::Prepared { check: ages + self.checks.1, due };
+                        state.unacked.put(Entry { count: entry.count.saturating_add(1), stage, ..entry });
+                    }
+                    Stage::Leased(_) => {}
+                }
+            }
+        }
+        state.request_write(Write::Soon);
+        all
+    }
+}
+
+fn subscription(source: &Source<'_>) -> Option<Name> {
+    Some(source.name.clone()).filter(|name| !name.is_empty())
+}
+
+fn record_at(piece: &Piece, offset: Offset) -> Option<&Record> {
+    let Content::Records(records) = &piece.content else { return None };
+    records.binary_search_by_key(&offset, |record| record.offset).ok().map(|at| &records[at])
+}
+
+fn reject(state: &mut State, span: Span, cause: Cause, message: &str) {
+    let message: Option<Arc<str>> =
+        (!message.is_empty()).then(|| message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].into());
+    for entry in state.unacked.take(span) {
+        state.unacked.put(entry.rejected(cause, message.clone()));
+    }
+    state.request_write(Write::Soon);
+}
