@@ -1,5 +1,6 @@
 """The examples of esker-client beside librdkafka. Build them with `cargo build --release --examples`."""
 
+import os
 import signal
 import subprocess
 import tempfile
@@ -22,7 +23,10 @@ def checks(ring: Any, _: Any) -> Iterator[tuple[str, Callable[[], None]]]:
 
 def example(ring: Any, name: str, *arguments: str) -> list[str]:
     path = Path(ring.esker).parent / "examples" / name
-    if not path.exists():
+    # outside-consumer.sh builds this one outside the checkout.
+    if name == "consume" and "ESKER_RUST_CONSUMER" in os.environ:
+        path = Path(os.environ["ESKER_RUST_CONSUMER"])
+    elif not path.exists():
         raise clients.Skip(f"{path} is not built")
     return [str(path), ring.server, ring.ca, *arguments]
 

@@ -15,7 +15,21 @@ const PAGES = {
   topics: "/topics",
   topic: "/topics/orders",
   messages: "/topics/orders/messages",
+  search: "/topics/orders/messages?key=customer-7&q=cents%22:1",
+  "search-invalid": `/topics/orders/messages?from=${EVIL}`,
   evil: "/topics/evil/messages",
+  produce: "/topics/orders/produce",
+  settings: "/topics/orders/settings",
+  "create-topic": "/create-topic",
+  "deleted-topics": "/deleted-topics",
+  undelete: "/undelete?name=obsolete&id=0",
+  users: "/users",
+  user: `/user?name=${EVIL}`,
+  acls: "/acls",
+  "delete-acl": "/acls/delete?principal=User:billing&resource=3&pattern=3&name=billing&operation=3",
+  quotas: "/quotas",
+  quota: "/quota?user=billing",
+  "delete-group": "/group/delete?name=billing",
   groups: "/groups",
   group: "/group?name=billing",
   "evil-group": `/group?name=${EVIL}`,
@@ -60,10 +74,13 @@ await proof.close();
 for (const colorScheme of ["light", "dark"]) {
   for (const width of [1280, 390]) {
     const context = await open({ colorScheme, viewport: { width, height: 844 } });
+    const page = await context.newPage();
     for (const [name, path] of Object.entries(PAGES)) {
       const at = `${name}, ${colorScheme}, ${width} wide`;
-      const page = await context.newPage();
-      await page.goto(url + path);
+      const response = await page.goto(url + path);
+      if (response.ok() === ["not-there", "search-invalid"].includes(name)) tell(`${at}: status ${response.status()}`);
+      // Folded forms and the first record are checked too.
+      await page.evaluate(() => document.querySelectorAll(".folded, #records li:first-child details").forEach((part) => (part.open = true)));
       if (folder) await page.screenshot({ path: `${folder}/${name}-${colorScheme}-${width}.png`, fullPage: true });
       const excess = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
       if (excess > 0) tell(`${at}: wider than the window by ${excess}`);
@@ -72,7 +89,6 @@ for (const colorScheme of ["light", "dark"]) {
       for (const { id, impact, help, nodes } of violations) {
         if (["serious", "critical"].includes(impact)) tell(`${at}: ${id}: ${help}: ${nodes[0].target}`);
       }
-      await page.close();
     }
     await context.close();
   }
@@ -109,6 +125,82 @@ async function followed() {
   if (!answer.ok()) tell(`${page.url()}: its news are ${answer.status()} ${answer.url()}`);
 }
 
+const shows = (selector, text) => page.locator(selector, { hasText: text }).first().waitFor();
+const button = (name) => page.getByRole("button", { name, exact: true });
+const link = (name) => page.getByRole("link", { name }).first();
+const field = (name) => page.getByLabel(name, { exact: true }).locator("visible=true");
+const picture = async (name) => folder && page.screenshot({ path: `${folder}/${name}.png` });
+
+async function messages() {
+  await page.goto(`${url}/topics/orders/messages`);
+  await link("Load more").click();
+  await page.locator("#records > li").nth(99).waitFor();
+
+  // The record is at the far end of the log, several budgets away.
+  await page.goto(`${url}/topics/logs/messages?q=needle&budget=1`);
+  await shows("#progress", "The budget is used up");
+  await picture("search-budget");
+  // This step never gets a response, so only Cancel can end it.
+  await page.route(/cursor=/, () => {}, { times: 1 });
+  await link("Continue").click();
+  await button("Cancel").click();
+  await shows("#progress", "Cancelled");
+  while (!(await page.textContent("#progress")).includes("Search complete")) {
+    await link("Continue").click();
+    await button("Cancel").waitFor({ state: "hidden" });
+  }
+  await shows("#records", "needle");
+
+  await page.goto(`${url}/topics/evil/messages?q=live`);
+  await page.locator("#live").click();
+  console.log("produce evil filtered out");
+  console.log(`produce evil live ${decodeURIComponent(EVIL)}`);
+  await shows("#records", `live ${decodeURIComponent(EVIL)}`);
+  await shows("#progress", "Live: 1 new");
+  await picture("live-tail");
+}
+
+async function forms() {
+  await page.goto(`${url}/topics`);
+  await link("Create topic").click();
+  await field("Name").fill("payments");
+  await field("Retention time").fill("soon");
+  await button("Create topic").click();
+  await shows("[role=alert]", "retention.ms");
+  await picture("form-rejected");
+  await field("Retention time").fill("7d");
+  await button("Create topic").click();
+  await shows("h1", "payments");
+  await link("Produce").click();
+  await field("Value").fill('{"a":\n1}');
+  await field("Headers").fill("source=console");
+  await button("Produce record").click();
+  await link("View it").click();
+  await shows("#records", '{"a": 1}');
+  await link("Settings").click();
+  await field("retention.ms").fill("12h");
+  await button("Save configs").click();
+  await shows("main", "12 h");
+  await field("Type the topic's name to confirm").fill("payments");
+  await button("Delete topic").click();
+  await link("Undelete payments").click();
+  await button("Undelete topic").click();
+  await shows("#partitions", "Next offset");
+
+  for (const [menu, form, fields, submit, row] of [
+    ["Users", "Create a user", { Name: "ann", Password: "secret" }, "Create user", "SCRAM-SHA-512"],
+    ["ACLs", "Grant a consumer", { Principal: "User:ann", Topic: "pay*", "Consumer group": "g" }, "Grant access", "topic:pay*"],
+    ["Quotas", "Set a quota", { Name: "ann", "Produce rate": "3MiB" }, "Set quota", "3.0 MiB/s"],
+  ]) {
+    await link(menu).click();
+    await page.locator("summary", { hasText: form }).click();
+    for (const [name, value] of Object.entries(fields)) await field(name).fill(value);
+    await button(submit).click();
+    await shows(".notice.good", "");
+    await shows("tbody tr", row);
+  }
+}
+
 try {
   await page.goto(url);
   await press("Topics");
@@ -130,8 +222,10 @@ try {
   // The page follows by itself, until it is told to wait.
   await page.goto(`${url}/topics/evil`);
   const before = await page.textContent("#partitions");
-  console.log("ready");
+  console.log("produce evil one more");
   await page.waitForFunction((text) => document.querySelector("#partitions").textContent !== text, before);
+  await messages();
+  await forms();
 } catch (error) {
   tell(error.message);
 }
