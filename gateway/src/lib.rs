@@ -15,6 +15,7 @@ mod coordinators;
 mod gateway;
 mod ids;
 mod listeners;
+mod queues;
 mod read;
 mod security;
 mod server;

@@ -178,6 +178,7 @@ impl<R: Rules> Partition<R> {
             Event::RecordRead { tag, result } => self.on_record_read(now, tag, result),
             Event::Transfer(transfer) => self.on_transfer(transfer),
             Event::Settings(settings) => self.common.settings = settings,
+            Event::RetentionFloor(floor) => self.common.retention_floor = floor,
             Event::Zones(zones) => {
                 self.common.zones = zones;
                 if let Stage::Active(active) = &mut self.stage {

@@ -9,6 +9,7 @@ use esker_wire::native::PartitionName;
 use crate::coordinators::groups::Groups;
 use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
+use crate::queues::Queues;
 use crate::security::auth::{Principal, Resource};
 
 /// The client of a request, and the parts of the gateway that serve it.
@@ -17,6 +18,7 @@ pub struct Caller<'a> {
     pub gateway: &'a Arc<Gateway>,
     pub groups: &'a Groups,
     pub transactions: &'a Transactions,
+    pub queues: &'a Queues,
     pub principal: &'a Principal,
     /// Number of the caller's connection: later ones have higher numbers.
     pub connection: u64,

@@ -5,7 +5,7 @@ use esker_metadata_core::{AlterBroker, AlterGroup, AlterTopic, Command, Setting}
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, GatewayId};
 
-use super::Caller;
+use super::{Caller, forwarding};
 use crate::cluster::unknown_topic;
 use crate::gateway::Gateway;
 use crate::security::auth::Resource;
@@ -73,10 +73,14 @@ pub(super) fn command(
     Ok(match target {
         Target::Topic(name) => {
             check_topic_configs(caller.gateway, &settings)?;
-            let topic = caller.gateway.cluster.view.read(|state| state.topic_by_name(&name).map(|topic| topic.id));
-            AlterTopic { topic: topic.ok_or_else(|| unknown_topic(&name))?, settings, validate_only }.into()
+            let topic = caller.gateway.cluster.view.read(|state| state.topic_by_name(&name).cloned());
+            let topic = topic.ok_or_else(|| unknown_topic(&name))?;
+            let settings = forwarding::of_topic(caller, &name, topic.partitions.len(), settings)?;
+            AlterTopic { topic: topic.id, settings, validate_only }.into()
         }
-        Target::Group(name) => AlterGroup { name, settings, validate_only }.into(),
+        Target::Group(name) => {
+            AlterGroup { settings: forwarding::of_group(caller, &name, settings)?, name, validate_only }.into()
+        }
         Target::Gateway(gateway) => AlterBroker { gateway, settings, validate_only }.into(),
     })
 }

@@ -14,6 +14,7 @@ pub mod cluster;
 pub mod configs;
 pub mod declare_lost;
 pub mod force_close;
+mod forwarding;
 pub mod groups;
 pub mod locate;
 pub mod metadata;

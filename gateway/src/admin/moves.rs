@@ -63,6 +63,7 @@ fn session_of(gateway: &Gateway, target: &GatewayRecord) -> Result<SessionId, Er
 /// Has the partition at `to`, wherever it is now. The balance of the cluster, a gateway that stops or another user may
 /// move it at the same time, so what the record says is looked at after each try that fails.
 pub async fn relocate(gateway: &Gateway, partition: PartitionId, to: SessionId) -> Result<Moved, ErrorInfo> {
+    let partition = gateway.cluster.view.read(|state| state.placed_with(partition));
     let until = Instant::now() + MOVE_TIMEOUT;
     loop {
         let tried = try_once(gateway, partition, to).await;
@@ -101,6 +102,7 @@ pub async fn move_here(
     if epoch.is_some_and(|epoch| epoch != news.epoch) {
         return Err(gateway.cluster.not_owner(partition, ErrorCode::FencedEpoch));
     }
+    handle.queue.prepare_move().await;
     let (reply, moved) = oneshot::channel();
     gateway.write.shards.tell(partition, Control::Move { partition, to, reply }).await;
     match tokio::time::timeout(MOVE_TIMEOUT, moved).await {

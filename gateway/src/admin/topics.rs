@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::configs::{self, Target};
 use super::placement::placed;
-use super::{Caller, Mutations};
+use super::{Caller, Mutations, forwarding};
 use crate::cluster::unknown_topic;
 use crate::ids::random;
 use crate::security::auth::Resource;
@@ -103,12 +103,15 @@ pub(super) fn creation(caller: Caller<'_>, topic: NewTopic, validate_only: bool)
         caller.demand(Operation::Create, Resource::Topic(&topic.name))?;
     }
     configs::check_topic_configs(caller.gateway, &topic.configs)?;
+    let default = caller.gateway.cluster.view.read(|state| state.cluster().map_or(1, |row| row.default_partitions));
+    let partitions = topic.partitions.filter(|count| *count > 0).unwrap_or(default) as usize;
+    let settings = forwarding::of_topic(caller, &topic.name, partitions, topic.configs)?;
     Ok(CreateTopic {
         id: topic.id.map_or_else(|| random().map(TopicId::from_random), Ok)?,
         name: topic.name,
         partitions: topic.partitions.unwrap_or(0),
         replication: topic.replication_factor,
-        settings: topic.configs,
+        settings,
         internal: false,
         validate_only,
     })

@@ -281,6 +281,7 @@ fn partition_news(state: &State, partition: PartitionId) -> Option<PartitionNews
             ahead_ms_max: effective.timestamp_after_max_ms,
             compression: compression_of(effective.compression_type),
             keyed: effective.cleanup_policy != CleanupPolicy::Delete,
+            timers: topic.settings.forwarding().is_some(),
             deleted: topic.trashed.is_some(),
         },
     })

@@ -15,6 +15,7 @@ use esker_types::{Epoch, ErrorCode, Frame, PartitionId, Role, SessionId, checksu
 use crate::admin::moves::move_here;
 use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
+use crate::queues::Queues;
 use crate::read::owners;
 use crate::security::audit_log;
 use crate::tiering::points::{self, Points};
@@ -25,6 +26,7 @@ pub struct Internal {
     pub gateway: Arc<Gateway>,
     pub transactions: Transactions,
     pub points: Points,
+    pub queues: Queues,
 }
 
 impl Service for Internal {
@@ -47,6 +49,9 @@ impl Service for Internal {
                 opcode::gateway::NOTE if role == Role::Gateway => self.note(&frame).await,
                 opcode::gateway::CUT if role == Role::Gateway => self.cut(&frame).await,
                 opcode::gateway::RECOVERY_POINT if role == Role::Gateway => self.recovery_point(&frame).await,
+                opcode::gateway::QUEUE | opcode::gateway::FORWARD if role == Role::Gateway => {
+                    self.queues.serve(&frame).await
+                }
                 opcode::gateway::LOAD if role == Role::Metadata => Ok(frame.answer(&self.load())),
                 opcode::gateway::USAGE if role == Role::Gateway => {
                     decode(&frame).map(|request| frame.answer(&self.gateway.telemetry.usage.tell(&request)))
@@ -63,6 +68,8 @@ impl Service for Internal {
                 | opcode::gateway::NOTE
                 | opcode::gateway::CUT
                 | opcode::gateway::RECOVERY_POINT
+                | opcode::gateway::QUEUE
+                | opcode::gateway::FORWARD
                 | opcode::gateway::LOAD
                 | opcode::gateway::USAGE => {
                     let message = format!("a {} is not allowed to send this request", role.as_str());

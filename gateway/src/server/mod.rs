@@ -32,6 +32,7 @@ use crate::gateway::Gateway;
 use crate::listeners::internal::Internal;
 use crate::listeners::kafka::{self, KafkaDoor};
 use crate::listeners::native::{self, ClientCertificates, Door, EndpointError};
+use crate::queues::{QueueMetrics, Queues};
 use crate::storage::bucket::Bucket;
 use crate::tiering::points::Points;
 
@@ -149,6 +150,7 @@ impl Server {
         };
         let group_metrics = GroupMetrics::register(registry);
         let transaction_metrics = Transactions::metrics(registry);
+        let queue_metrics = QueueMetrics::register(registry);
         let parts = Parts::assemble(config, &network, store, view, (bucket, replay_threads), registry, &cancel);
         memory::register(&parts.gateway, registry);
         let request = keeper::request(
@@ -180,21 +182,29 @@ impl Server {
             server.cancel.child_token(),
         );
         let gateway = server.gateway.clone();
+        let queues = Queues::new(gateway.clone(), queue_metrics, server.tasks.clone(), server.cancel.child_token());
         let points =
             Points { gateway: gateway.clone(), groups: groups.clone(), transactions: transactions.clone(), key };
-        let internal = Arc::new(Internal { gateway, transactions: transactions.clone(), points: points.clone() });
+        let internal = Arc::new(Internal {
+            gateway,
+            transactions: transactions.clone(),
+            points: points.clone(),
+            queues: queues.clone(),
+        });
         server.tasks.spawn(serve(listener, internal, server.cancel.child_token()));
         let questions = parts.run(identity);
         server.tasks.spawn(transactions.clone().run(questions));
         server.tasks.spawn(groups.clone().run());
         server.tasks.spawn(groups.clone().follow_lag());
+        server.tasks.spawn(queues.clone().run());
         if let Some(bucket) = server.gateway.storage.bucket.clone() {
+            server.tasks.spawn(queues.clone().back_up(bucket.clone()));
             server.tasks.spawn(points.run(bucket.clone(), server.cancel.child_token()));
             server.tasks.spawn(groups.clone().copy_offsets(bucket));
         }
         let door = Door::new(
             server.gateway.clone(),
-            (groups.clone(), transactions.clone()),
+            (groups.clone(), transactions.clone(), queues.clone()),
             (server.endpoint.clone(), certificates.clone()),
             server.tasks.clone(),
             server.doors.clone(),
@@ -202,7 +212,7 @@ impl Server {
         server.tasks.spawn(native::accept(Arc::new(door)));
         let mut kafka = kafka.into_iter();
         if let Some(first) = kafka.next() {
-            let coordinators = (groups, transactions);
+            let coordinators = (groups, transactions, queues);
             let door =
                 KafkaDoor::new(server.gateway.clone(), coordinators, first, server.tasks.clone(), server.doors.clone());
             let others: Vec<KafkaDoor> = kafka.map(|listener| door.beside(listener)).collect();

@@ -87,7 +87,9 @@ impl Server {
     async fn hand_over_all(&self) {
         let mut round = 0u64;
         loop {
-            let ids: Vec<PartitionId> = self.gateway.storage.handles.all().iter().map(|handle| handle.id).collect();
+            let mut ids: Vec<PartitionId> = self.gateway.storage.handles.all().iter().map(|handle| handle.id).collect();
+            // A state partition leaves with its data partition.
+            self.gateway.cluster.view.read(|state| ids.retain(|id| state.placed_with(*id) == *id));
             let targets = self.targets();
             if ids.is_empty() || targets.is_empty() {
                 return;

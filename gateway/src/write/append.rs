@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use esker_gateway_core::queue::timer;
 use esker_types::error::ErrorInfo;
 use esker_types::{ByteCount, ErrorCode};
 use esker_wire::batch::{Batch, BatchError, BatchLimits, Compression, DecodeLimits};
@@ -64,6 +65,10 @@ pub async fn submit(path: &WritePath, handle: &Arc<Handle>, batch: Bytes, terms:
     let mut batch = Batch::check(batch, limits).map_err(refuse)?;
     if rules.keyed {
         check_keys(path, &batch, limits.bytes_max).await?;
+    }
+    if rules.timers {
+        let checked = look_inside(path, batch.clone(), |batch| Ok(timer::check(&batch))).await?;
+        checked.map_err(|reason| ErrorInfo::new(ErrorCode::InvalidBatch, reason))?;
     }
     if !rules.append_time && batch.wants_dating() {
         batch = date(path, batch, limits).await?;

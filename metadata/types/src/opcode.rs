@@ -144,4 +144,8 @@ pub mod gateway {
     pub const RECOVERY_POINT: u16 = 422;
     /// Group coordinator to leader; see [`crate::moves::NextRecordsRequest`].
     pub const NEXT_RECORDS: u16 = 408;
+    /// To the leader of data partitions: start offsets, status, skip and redrive of a subscription.
+    pub const QUEUE: u16 = 410;
+    /// To the leader of a target partition: append dead letters or due timers.
+    pub const FORWARD: u16 = 411;
 }

@@ -1,14 +1,18 @@
 //! A restore from a recovery point, and what any restore can say about its loss.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
 
-use esker_cache_core::groups::CopyName;
+use esker_cache_core::groups::{COPY_MAX, CopyName, GROUPS};
 use esker_cache_core::point::{PartitionCut, Point, PointName, is_offloaded};
 use esker_metadata_core::{State, decode_snapshot};
 use esker_types::{Epoch, Offset, PartitionId, WallMs};
 
 use super::{Base, CLASS, Options, Outcome, Plan, surely};
 use crate::{Error, Kind, Store};
+
+/// Object stores date objects to the second.
+const CLOCK_MARGIN: Duration = Duration::from_secs(1);
 
 /// A recovery point that was read from the bucket.
 #[derive(Clone, Debug)]
@@ -92,7 +96,38 @@ impl Store {
             let name = CopyName { partition, incarnation: options.incarnation, epoch: Epoch(0), end: 0 };
             self.put(&name.to_string(), group.offsets.clone().into(), CLASS).await?;
         }
+        if !dry_run {
+            self.rewind_subscriptions(&plan.state, point.name, options.incarnation).await?;
+        }
         Ok(plan)
+    }
+
+    /// Makes the last backup from before the point the newest one of each state partition. A later one has acks of records whose
+    /// dead letters, forwards and other results the cut removes. Without an earlier one, an empty backup restarts the subscriptions.
+    async fn rewind_subscriptions(&self, state: &State, point: PointName, incarnation: u8) -> Result<(), Error> {
+        if state.state_topics().next().is_none() {
+            return Ok(());
+        }
+        let taken = UNIX_EPOCH + Duration::from_millis(point.taken.0.max(0).unsigned_abs());
+        let abandoned = self.abandoned_incarnations().await?;
+        let mut backups: BTreeMap<PartitionId, BTreeMap<CopyName, bool>> = BTreeMap::new();
+        for object in self.list_all(GROUPS, CLASS).await? {
+            let name = object.key.parse::<CopyName>().ok().filter(|name| !abandoned.contains(&name.incarnation));
+            let Some(name) = name.filter(|name| name.incarnation != incarnation) else { continue };
+            let is_earlier = name.incarnation <= point.incarnation && object.modified + CLOCK_MARGIN <= taken;
+            backups.entry(name.partition).or_default().insert(name, is_earlier);
+        }
+        for partition in state.state_topics().flat_map(|topic| topic.partitions.iter().copied()) {
+            let Some(all) = backups.get(&partition) else { continue };
+            let bytes = match all.iter().rfind(|(_, is_earlier)| **is_earlier) {
+                Some((name, _)) if self.size(&name.to_string(), CLASS).await? > 0 => {
+                    self.read_whole(&name.to_string(), COPY_MAX, CLASS).await?
+                }
+                _ => Default::default(),
+            };
+            self.put(&CopyName { partition, incarnation, epoch: Epoch(0), end: 0 }.to_string(), bytes, CLASS).await?;
+        }
+        Ok(())
     }
 }
 

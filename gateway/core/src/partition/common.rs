@@ -7,7 +7,7 @@ use esker_bookie_core::owner::SegmentSpec;
 use esker_bookie_core::recovery::ReadRequest;
 use esker_metadata_core::{ClosedSegment, Command, LastClosed, OpenSegment, PartitionInfo, PartitionRecord};
 use esker_types::{
-    BookieId, Epoch, ErrorCode, GatewayId, PartitionId, Quorum, Rule, Rules, SegmentId, SessionId, Zones,
+    BookieId, Epoch, ErrorCode, GatewayId, Offset, PartitionId, Quorum, Rule, Rules, SegmentId, SessionId, Zones,
 };
 
 use super::config::Config;
@@ -20,6 +20,8 @@ pub(super) struct Common {
     pub config: Config,
     pub settings: Settings,
     pub zones: Arc<Zones>,
+    /// Retention deletes only below it.
+    pub retention_floor: Offset,
     started_upto: u64,
     revision: u64,
     info: Option<PartitionInfo>,
@@ -36,7 +38,20 @@ impl Common {
         started_upto: u64,
     ) -> Self {
         let (out, zones) = (VecDeque::new(), Arc::default());
-        Self { id, gateway, session, config, settings, zones, started_upto, revision: 0, info: None, out, next_tag: 1 }
+        Self {
+            id,
+            gateway,
+            session,
+            config,
+            settings,
+            zones,
+            retention_floor: Offset::MAX,
+            started_upto,
+            revision: 0,
+            info: None,
+            out,
+            next_tag: 1,
+        }
     }
 
     /// Takes news of the partition. False: it is older than what is known, or of another one.

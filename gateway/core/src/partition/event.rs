@@ -112,6 +112,8 @@ pub enum Event {
     },
     /// Close the open segment if it holds an acked record, so that it can be offloaded.
     Flush,
+    /// Retention keeps this offset and all above it, because subscriptions still need them.
+    RetentionFloor(Offset),
     /// Each [`RETENTION_INTERVAL`](super::RETENTION_INTERVAL): apply retention with the wall clock.
     Retention {
         wall: WallMs,

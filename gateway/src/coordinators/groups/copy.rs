@@ -2,8 +2,8 @@
 //! say, its groups go on from there.
 
 use bytes::Bytes;
-use esker_cache::{Class, Error, Kind, Store};
-use esker_cache_core::groups::{COPY_MAX, CopyName};
+use esker_cache::Error;
+use esker_cache_core::groups::CopyName;
 use esker_gateway_core::groups::{Coordinator, Fetch, Fetched, Request, Response};
 use esker_types::{Epoch, ErrorCode, PartitionId, checksum};
 use esker_wire::batch::{BatchBuilder, Compression, DecodeLimits, split};
@@ -13,10 +13,10 @@ use prost::Message;
 use super::Groups;
 use super::copied::CopiedGroup;
 use super::topic::TOPIC;
+use crate::coordinators::backups;
 use crate::gateway::Gateway;
 use crate::storage::bucket::Bucket;
 
-const CLASS: Class = Class::Background;
 /// Offsets of so many bytes go into one batch of a copy.
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -79,16 +79,8 @@ impl Groups {
             epoch: news.epoch,
             end: news.high_watermark,
         };
-        bucket.ours(gateway.cluster.incarnation(), gateway.cluster.boot).await?;
-        let failed = |error: Error| error.to_string();
-        bucket.store.put(&name.to_string(), copy, CLASS).await.map_err(failed)?;
+        backups::write(gateway, bucket, name, copy, 1).await?;
         self.shared.metrics.copies.inc();
-        // Those of former lives stay, as their objects do.
-        for old in copies(bucket, partition).await.map_err(failed)? {
-            if old < name && old.incarnation == name.incarnation {
-                bucket.store.delete(&old.to_string(), CLASS).await.map_err(failed)?;
-            }
-        }
         Ok(found)
     }
 
@@ -122,52 +114,21 @@ impl Groups {
 /// # Errors
 /// The bucket does not answer: who has committed what is not known until it does.
 pub async fn take_over(gateway: &Gateway, partition: PartitionId, coordinator: &mut Coordinator) -> Result<(), Error> {
-    let mut copied = Vec::new();
-    if let Some(bucket) = &gateway.storage.bucket {
-        let abandoned = bucket.store.abandoned_incarnations().await?;
-        for name in copies(bucket, partition).await?.into_iter().filter(|name| !abandoned.contains(&name.incarnation)) {
-            match read(&bucket.store, &name).await {
-                Ok(offsets) => {
-                    copied = offsets;
-                    tracing::info!(%partition, %name, groups = copied.len(), "restored committed offsets from their backup");
-                    break;
-                }
-                // The source cluster has just replaced it. The next attempt lists the new one.
-                Err(error) if error.kind == Kind::NotFound && bucket.store.is_read_only() => return Err(error),
-                // An older one is better than none.
-                Err(error) if error.kind.is_loss() => {
-                    tracing::error!(%partition, %error, "ignoring an unreadable backup of committed offsets");
-                }
-                Err(error) => return Err(error),
-            }
-        }
+    let found = backups::newest(gateway, partition, parse).await?;
+    if let Some((name, copied)) = &found {
+        tracing::info!(%partition, %name, groups = copied.len(), "restored committed offsets from their backup");
     }
-    coordinator.take_over(gateway.clock.wall_ms(), copied);
+    coordinator.take_over(gateway.clock.wall_ms(), found.map(|(_, copied)| copied).unwrap_or_default());
     Ok(())
 }
 
-/// All of one partition, newest first.
-async fn copies(bucket: &Bucket, partition: PartitionId) -> Result<Vec<CopyName>, Error> {
-    let listed = bucket.store.list_all(&CopyName::folder(partition), CLASS).await?;
-    let mut names: Vec<CopyName> = listed.iter().filter_map(|listed| listed.key.parse().ok()).collect();
-    names.sort_unstable_by(|a, b| b.cmp(a));
-    Ok(names)
-}
-
-async fn read(store: &Store, name: &CopyName) -> Result<Vec<(String, Vec<Fetched>)>, Error> {
-    let damaged = |why: String| Error::new(Kind::Damaged, "read", name.to_string(), why);
-    // A coordinator without offsets writes an empty object, of which no range can be read.
-    if store.size(&name.to_string(), CLASS).await? == 0 {
-        return Ok(Vec::new());
-    }
-    let bytes = store.read_whole(&name.to_string(), COPY_MAX, CLASS).await?;
+fn parse(bytes: Bytes) -> Result<Vec<(String, Vec<Fetched>)>, String> {
     let mut groups = Vec::new();
     for batch in split(bytes, true) {
         let records = batch.and_then(|batch| batch.records(DecodeLimits::default()));
-        for record in records.map_err(|e| damaged(e.to_string()))? {
-            let value = record.map_err(|e| damaged(e.to_string()))?.value.unwrap_or_default();
-            let group = CopiedGroup::decode(value).map_err(|e| damaged(e.to_string()))?;
-            groups.push(group.offsets());
+        for record in records.map_err(|e| e.to_string())? {
+            let value = record.map_err(|e| e.to_string())?.value.unwrap_or_default();
+            groups.push(CopiedGroup::decode(value).map_err(|e| e.to_string())?.offsets());
         }
     }
     Ok(groups)
@@ -177,21 +138,4 @@ async fn read(store: &Store, name: &CopyName) -> Result<Vec<(String, Vec<Fetched
 pub(crate) fn committed(found: Fetched) -> CommittedOffset {
     let Fetched { topic, partition, offset, leader_epoch, metadata, .. } = found;
     CommittedOffset { topic, partition, offset, leader_epoch, metadata }
-}
-
-#[cfg(test)]
-mod tests {
-    use esker_cache::StoreConfig;
-    use esker_cache::store::StoreMetrics;
-
-    use super::*;
-
-    /// If it counted as damaged, an older backup would bring deleted groups back.
-    #[tokio::test]
-    async fn an_empty_backup_holds_no_offsets_and_is_not_damaged() {
-        let store = Store::open("memory:", StoreConfig::default(), StoreMetrics::default()).expect("opens");
-        let name = CopyName { partition: PartitionId(7), incarnation: 0, epoch: Epoch(1), end: 9 };
-        store.put(&name.to_string(), Bytes::new(), CLASS).await.expect("written");
-        assert!(read(&store, &name).await.expect("readable").is_empty());
-    }
 }

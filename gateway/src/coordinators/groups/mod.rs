@@ -26,6 +26,7 @@ pub(crate) use self::copy::committed;
 use self::guest::GroupGuest;
 pub use self::metrics::GroupMetrics;
 use self::topic::TOPIC;
+pub(crate) use self::topic::catch_up;
 use crate::coordinators::host::{HostLimits, Hosts};
 use crate::gateway::Gateway;
 

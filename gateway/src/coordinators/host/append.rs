@@ -1,12 +1,14 @@
 use std::sync::Arc;
 
 use esker_gateway_core::partition::Refusal;
-use esker_types::{ErrorCode, Offset};
+use esker_types::{ErrorCode, Offset, PartitionId};
 use esker_wire::batch::Batch;
+use tokio::sync::oneshot;
 
 use crate::gateway::Gateway;
 use crate::storage::partition::Handle;
 use crate::write::append::{Terms, hand_on};
+use crate::write::shard::Control;
 
 /// Where a batch begins that is committed, or why it may not be.
 pub type Outcome = Result<Offset, Refusal>;
@@ -22,5 +24,14 @@ pub async fn append(gateway: Arc<Gateway>, handle: Arc<Handle>, batch: Batch) ->
     match outcome.await {
         Ok(done) => done.map(|completed| completed.base_offset),
         Err(_) => Err(stopping()),
+    }
+}
+
+/// Deletes the records before a snapshot. If that fails, the next snapshot deletes them.
+pub async fn trim(gateway: Arc<Gateway>, partition: PartitionId, before: Offset) {
+    let (reply, outcome) = oneshot::channel();
+    gateway.write.shards.tell(partition, Control::DeleteRecords { partition, before, reply }).await;
+    if let Ok(Err(refusal)) = outcome.await {
+        tracing::debug!(%partition, before, %refusal, "a state log keeps its start for now");
     }
 }

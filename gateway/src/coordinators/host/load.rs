@@ -30,6 +30,20 @@ pub async fn load<G: Guest>(
     sent_before: bool,
 ) -> Result<G::Machine, LoadError> {
     let mut machine = guest.machine();
+    read_log(&mut machine, G::WHAT, gateway, handle, news, sent_before).await?;
+    guest.prepare(handle.id, &mut machine).await.map_err(LoadError::Read)?;
+    Ok(machine)
+}
+
+/// Replays the whole log into a new machine. `what` names its state in log lines.
+pub async fn read_log<M: Machine>(
+    machine: &mut M,
+    what: &str,
+    gateway: &Arc<Gateway>,
+    handle: &Arc<Handle>,
+    news: News,
+    sent_before: bool,
+) -> Result<(), LoadError> {
     let mut end = news.high_watermark;
     if sent_before {
         // What we sent and never heard of may still come into the log. It comes before this.
@@ -44,18 +58,17 @@ pub async fn load<G: Guest>(
         match reader.read(offset).await.map_err(LoadError::Read)? {
             Chunk::Entries(entries) => {
                 for entry in &entries {
-                    replay(&mut machine, entry.batches.clone(), &offsets)?;
+                    replay(machine, entry.batches.clone(), &offsets)?;
                     offset = entry.end_offset.max(offset);
                 }
             }
             Chunk::Lost { from, to } => {
-                tracing::warn!(partition = %handle.id, from, to, "records of {} are permanently lost", G::WHAT);
+                tracing::warn!(partition = %handle.id, from, to, "records of {what} are permanently lost");
                 machine.on_loss();
                 offset = to;
             }
             Chunk::End => break,
         }
     }
-    guest.prepare(handle.id, &mut machine).await.map_err(LoadError::Read)?;
-    Ok(machine)
+    Ok(())
 }

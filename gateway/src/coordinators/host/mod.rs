@@ -26,8 +26,11 @@ use esker_types::error::ErrorInfo;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio_util::task::TaskTracker;
 
+pub use self::append::{Outcome, append, trim};
 pub use self::hosts::Hosts;
+pub use self::load::{LoadError, read_log};
 pub use self::metrics::HostMetrics;
+pub use self::serving::{committed, let_go};
 use crate::gateway::Gateway;
 
 /// A kind of machine, and what its hosts need to know of it.

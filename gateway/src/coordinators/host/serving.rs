@@ -10,11 +10,10 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::append::{Outcome, append};
+use super::append::{Outcome, append, trim};
 use super::readiness::Readiness;
 use super::{Guest, Job, Response, Shared};
 use crate::storage::partition::{Handle, News};
-use crate::write::shard::Control;
 
 /// Requests handled before what they ask for is carried out.
 const TURN: usize = 64;
@@ -144,14 +143,7 @@ impl<G: Guest> Serving<G> {
     /// A try that fails is made good by the next snapshot.
     fn log_start(&self, before: Offset) {
         self.shared.metrics.snapshots.inc();
-        let (gateway, partition) = (self.shared.gateway.clone(), self.handle.id);
-        self.shared.tasks.spawn(async move {
-            let (reply, outcome) = oneshot::channel();
-            gateway.write.shards.tell(partition, Control::DeleteRecords { partition, before, reply }).await;
-            if let Ok(Err(refusal)) = outcome.await {
-                tracing::debug!(%partition, before, %refusal, "the log of {} keeps its start for now", G::WHAT);
-            }
-        });
+        self.shared.tasks.spawn(trim(self.shared.gateway.clone(), self.handle.id, before));
     }
 
     fn show(&mut self) {
@@ -174,7 +166,7 @@ impl<G: Guest> Drop for Serving<G> {
 }
 
 /// Waits for the batch under way, for ever if there is none. Cancel-safe: the batch stays where it is until its outcome is taken.
-async fn committed(under_way: &mut Option<BoxFuture<'static, Outcome>>) -> Outcome {
+pub async fn committed(under_way: &mut Option<BoxFuture<'static, Outcome>>) -> Outcome {
     let Some(batch) = under_way else { return std::future::pending().await };
     let outcome = batch.await;
     *under_way = None;
@@ -182,7 +174,7 @@ async fn committed(under_way: &mut Option<BoxFuture<'static, Outcome>>) -> Outco
 }
 
 /// Waits until the partition is not ready any more. True: it is gone for good.
-async fn let_go(news: &mut watch::Receiver<News>) -> bool {
+pub async fn let_go(news: &mut watch::Receiver<News>) -> bool {
     news.wait_for(|news| !news.is_ready()).await.map_or(true, |news| news.gone)
 }
 

@@ -22,6 +22,7 @@ use crate::config::principals::{self, Names};
 use crate::coordinators::groups::Groups;
 use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
+use crate::queues::Queues;
 use crate::read::Scheduler;
 
 /// After a failure to accept, which comes from the system having no more to give.
@@ -55,6 +56,7 @@ pub struct KafkaDoor {
     /// Coordinators of consumer groups.
     pub groups: Groups,
     pub transactions: Transactions,
+    pub queues: Queues,
     pub tasks: TaskTracker,
     pub cancel: CancellationToken,
     pub listener: KafkaListener,
@@ -73,7 +75,7 @@ pub struct KafkaDoor {
 impl KafkaDoor {
     pub fn new(
         gateway: Arc<Gateway>,
-        (groups, transactions): (Groups, Transactions),
+        (groups, transactions, queues): (Groups, Transactions, Queues),
         listener: KafkaListener,
         tasks: TaskTracker,
         cancel: CancellationToken,
@@ -92,6 +94,7 @@ impl KafkaDoor {
             gateway,
             groups,
             transactions,
+            queues,
             tasks,
             cancel,
             listener,
@@ -104,6 +107,7 @@ impl KafkaDoor {
             gateway: self.gateway.clone(),
             groups: self.groups.clone(),
             transactions: self.transactions.clone(),
+            queues: self.queues.clone(),
             tasks: self.tasks.clone(),
             cancel: self.cancel.clone(),
             listener,

@@ -95,6 +95,7 @@ impl Session {
             gateway: &door.gateway,
             groups: &door.groups,
             transactions: &door.transactions,
+            queues: &door.queues,
             principal: &self.principal,
             connection: self.number,
         }

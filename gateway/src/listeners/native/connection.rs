@@ -22,6 +22,7 @@ use crate::config::principals;
 use crate::coordinators::groups::Groups;
 use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
+use crate::queues::Queues;
 use crate::security::Allowance;
 use crate::security::auth::Principal;
 use crate::telemetry::usage::Counters;
@@ -36,6 +37,7 @@ pub struct Door {
     pub gateway: Arc<Gateway>,
     pub groups: Groups,
     pub transactions: Transactions,
+    pub queues: Queues,
     pub endpoint: quinn::Endpoint,
     pub certificates: Arc<ClientCertificates>,
     pub tasks: TaskTracker,
@@ -48,6 +50,7 @@ pub struct Client {
     pub gateway: Arc<Gateway>,
     pub groups: Groups,
     pub transactions: Transactions,
+    pub queues: Queues,
     pub principal: Principal,
     pub quota: Allowance,
     /// What passes for it.
@@ -64,6 +67,7 @@ impl Client {
             gateway: &self.gateway,
             groups: &self.groups,
             transactions: &self.transactions,
+            queues: &self.queues,
             principal: &self.principal,
             connection: self.number,
         }
@@ -73,12 +77,22 @@ impl Client {
 impl Door {
     pub fn new(
         gateway: Arc<Gateway>,
-        (groups, transactions): (Groups, Transactions),
+        (groups, transactions, queues): (Groups, Transactions, Queues),
         (endpoint, certificates): (quinn::Endpoint, Arc<ClientCertificates>),
         tasks: TaskTracker,
         cancel: CancellationToken,
     ) -> Self {
-        Self { gateway, groups, transactions, endpoint, certificates, tasks, cancel, handshakes: AtomicUsize::new(0) }
+        Self {
+            gateway,
+            groups,
+            transactions,
+            queues,
+            endpoint,
+            certificates,
+            tasks,
+            cancel,
+            handshakes: AtomicUsize::new(0),
+        }
     }
 }
 

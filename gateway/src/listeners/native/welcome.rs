@@ -75,6 +75,7 @@ pub async fn welcome(door: &Door, connection: &quinn::Connection, lane: Lane) ->
         gateway: gateway.clone(),
         groups: door.groups.clone(),
         transactions: door.transactions.clone(),
+        queues: door.queues.clone(),
         principal,
         quota,
         counters,

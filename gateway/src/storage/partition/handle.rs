@@ -13,6 +13,7 @@ use esker_types::{Epoch, Offset, PartitionId, Time, TopicId};
 
 use super::mirror_report::MirrorReport;
 use super::passed::Passed;
+use super::queue_link::QueueSlot;
 use super::rules::BatchRules;
 use crate::telemetry::usage::{Counters, Usage};
 
@@ -25,6 +26,7 @@ pub struct Handle {
     pub room: Arc<Semaphore>,
     /// Another gateway owns the partition: only closed segments can be read here, and the news never change.
     pub closed_only: bool,
+    pub queue: QueueSlot,
     rules: RwLock<BatchRules>,
     news: watch::Sender<News>,
     /// Of the partition's core, as of its last step.
@@ -78,6 +80,7 @@ impl Handle {
         Self {
             id,
             topic,
+            queue: QueueSlot::default(),
             rules: RwLock::default(),
             room: Arc::new(Semaphore::new(room)),
             closed_only: false,

@@ -13,6 +13,8 @@ pub struct BatchRules {
     pub compression: Option<Compression>,
     /// Each record needs a key (`cleanup.policy=compact`).
     pub keyed: bool,
+    /// The timer headers of records must be valid (`esker.forward.to`).
+    pub timers: bool,
     /// The topic is deleted and in its grace period.
     pub deleted: bool,
 }

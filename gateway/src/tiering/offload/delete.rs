@@ -88,7 +88,10 @@ impl Work {
         let of_leader = self.gateway.write.shards.look(partition, Partition::index).await.flatten();
         let index = of_leader.unwrap_or_else(|| SegmentIndex::from(info.clone()));
         let start = self.bucket.reader.lookup(For::Scan, |pages| index.retained_from::<AllRules, _>(retention, pages));
-        match start.await? {
+        let start = start.await?;
+        let Some(handle) = self.gateway.storage.handles.get(partition) else { return Ok(None) };
+        let floor = self.gateway.cluster.view.read(|state| handle.queue.retention_floor(state, handle.topic));
+        match start.map(|start| start.min(floor)).filter(|start| *start > info.record.log_start) {
             Some(log_start) => self.propose(DeleteBegin { partition, epoch, log_start }.into()).await,
             None => Ok(None),
         }

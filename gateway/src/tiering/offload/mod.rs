@@ -32,7 +32,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(super) use sweep::is_chosen;
+pub(crate) use sweep::is_chosen;
 pub use sweep::{Swept, sweep_page};
 
 use crate::admission::throttle;

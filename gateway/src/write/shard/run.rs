@@ -359,6 +359,8 @@ impl Shard {
     fn on_retention(&mut self) {
         let (now, wall) = (self.services.clock.now(), self.services.ages.now().records);
         for (id, slot) in &mut self.slots {
+            let floor = self.services.view.read(|state| slot.handle.queue.retention_floor(state, slot.handle.topic));
+            slot.core.handle(now, Event::RetentionFloor(floor));
             slot.core.handle(now, Event::Retention { wall });
             mark(&mut self.dirty, *id, slot);
         }

@@ -12,6 +12,7 @@ pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 pub const FILTER: &str = "esker.filter";
 pub const MODE: &str = "esker.mode";
 pub const RETRY_BACKOFF: &str = "esker.retry.backoff.ms";
+pub const RETRY_BACKOFF_MAX: &str = "esker.retry.backoff.max.ms";
 pub const OFFSET_RESET: &str = "share.auto.offset.reset";
 pub const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
 pub const SHARE_HEARTBEAT_INTERVAL: &str = "share.heartbeat.interval.ms";
@@ -37,20 +38,21 @@ enum Takes {
 const SWITCH: Takes = Takes::OneOf(&["true", "false"]);
 
 /// Name, values, default of share groups, default of native subscriptions. In order of names.
-const ALL: [(&str, Takes, &str, &str); 15] = [
+const ALL: [(&str, Takes, &str, &str); 16] = [
     (DEAD_LETTER_COPY, SWITCH, "false", "true"),
     (DEAD_LETTER_TOPIC, Takes::Topic, "", ""),
     (FILTER, Takes::Filter, "", ""),
     (MODE, Takes::OneOf(&["shared", "key", "failover", "exclusive"]), "shared", "shared"),
-    (RETRY_BACKOFF, Takes::Number(0, 3_600_000), "0", "1000"),
+    (RETRY_BACKOFF_MAX, Takes::Number(0, 604_800_000), "3600000", "3600000"),
+    (RETRY_BACKOFF, Takes::Number(0, 86_400_000), "0", "1000"),
     ("share.assignment.interval.ms", Takes::Number(0, 3_600_000), "1000", "1000"),
     ("share.assignor.offload.enable", SWITCH, "true", "true"),
     (OFFSET_RESET, Takes::OffsetReset, "latest", "latest"),
-    (DELIVERY_LIMIT, Takes::Number(1, 1_000), "5", "16"),
+    (DELIVERY_LIMIT, Takes::Number(1, 10_000), "5", "16"),
     (SHARE_HEARTBEAT_INTERVAL, Takes::Number(1_000, 60_000), "5000", "5000"),
     (ISOLATION_LEVEL, Takes::OneOf(&["read_committed", "read_uncommitted"]), "read_uncommitted", "read_committed"),
     (RECORD_LOCKS, Takes::Number(1, 20_000), "2000", "20000"),
-    (LOCK_DURATION, Takes::Number(1_000, 900_000), "30000", "30000"),
+    (LOCK_DURATION, Takes::Number(100, 43_200_000), "30000", "30000"),
     (RENEW_ENABLE, SWITCH, "true", "true"),
     (SHARE_SESSION_TIMEOUT, Takes::Number(6_000, 1_800_000), "45000", "45000"),
 ];
@@ -134,7 +136,7 @@ fn parse(name: &str, takes: Takes, text: &str) -> Result<Option<String>, Reject>
     let wanted = match takes {
         Takes::Number(least, most) => return Ok(Some(number(name, text, (least, most))?.to_string())),
         Takes::OneOf(words) if words.contains(&lower.as_str()) => return Ok(Some(lower)),
-        Takes::Topic | Takes::Filter if text.is_empty() => return Ok(None),
+        Takes::Filter if text.is_empty() => return Ok(None),
         Takes::Topic if forwarding::is_target(text) => return Ok(Some(text.to_owned())),
         Takes::Filter if text.len() <= FILTER_BYTES_MAX => return Ok(Some(text.to_owned())),
         Takes::OffsetReset if offset_reset(text).is_some() => return Ok(Some(text.to_owned())),

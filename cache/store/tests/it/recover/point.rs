@@ -1,6 +1,7 @@
 //! Restores from a recovery point whose cut passes through a segment.
 
 use esker_cache_core::point::{PartitionCut, Point, PointName};
+use esker_metadata_core::queues::{Follows, STATE_TOPIC_PREFIX};
 use esker_store::Inspect;
 use esker_store::recover::RecoveryPoint;
 use esker_types::points::OpenTransaction;
@@ -74,4 +75,30 @@ async fn two_points_and_their_backups_are_kept() {
     let points: Vec<i64> = store.points().await.expect("listed").iter().map(|name| name.taken.0).collect();
     let backups: Vec<u64> = store.backups().await.expect("listed").iter().map(|name| name.revision).collect();
     assert_eq!((points, backups), (vec![4, 3], vec![3, 2]));
+}
+
+#[tokio::test]
+async fn subscriptions_continue_from_the_last_backup_before_the_point() {
+    let dir = tempfile::tempdir().expect("temporary folder");
+    let (lost, mut point) = lost_after_a_point(dir.path()).await;
+    let data = lost.state.topic_by_name("t").expect("there");
+    let (id, partition) = (TopicId([5; 16]), PartitionId(P - 1));
+    let follows = Follows { topic: data.id, subscriptions: Vec::new(), next_generation: 1 };
+    let name = format!("{STATE_TOPIC_PREFIX}{}", data.id);
+    let (partitions, follows) = (vec![partition], Some(follows));
+    let topic = TopicRecord { id, name, partitions, internal: true, follows, ..TopicRecord::clone(data) };
+    let rows = [Change::Topic(topic.into()), Change::Partition(PartitionRecord::born(partition, id, 0, 1).into())];
+    point.point.metadata = encode_snapshot(&State::from_rows(40, WallMs(1_000), lost.state.rows().chain(rows))).into();
+    for (end, written_s) in [(10, 100), (20, 200), (30, 300)] {
+        let key = CopyName { partition, incarnation: 1, epoch: Epoch(1), end }.to_string();
+        lost.store.put(&key, end.to_string().into(), Class::Background).await.expect("written");
+        let file = std::fs::File::open(dir.path().join(key)).expect("a file");
+        file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(written_s)).expect("dated");
+    }
+    let newest = dir.path().join(CopyName { partition, incarnation: 2, epoch: Epoch(0), end: 0 }.to_string());
+    for (taken_s, expected) in [(250, "20"), (50, "")] {
+        point.name.taken = WallMs(taken_s * 1_000);
+        lost.store.plan_consistent(&OPTIONS, &point, false).await.expect("planned");
+        assert_eq!(std::fs::read_to_string(&newest).expect("written"), expected);
+    }
 }

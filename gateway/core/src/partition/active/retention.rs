@@ -44,7 +44,7 @@ impl<R: Rules> Active<R> {
         let retention = Retention::at(wall, keep_ms, common.settings.retention_bytes);
         // If the result depends on the manifest, the offload task applies retention: it can read the bucket.
         if let Ok(Some(start)) = self.index(common, info.clone()).retained_from::<R, _>(retention, &NoManifest) {
-            let start = start.min(self.pipeline.high_watermark());
+            let start = start.min(self.pipeline.high_watermark()).min(common.retention_floor);
             if start > log_start {
                 propose_log_start(common, self.epoch, start);
             }

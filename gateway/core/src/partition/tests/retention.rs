@@ -97,6 +97,20 @@ fn the_age_of_a_segment_is_what_the_topic_says() {
 }
 
 #[test]
+fn retention_stops_at_the_floor_of_subscriptions() {
+    let mut desk = Desk::with(|_| {}, |s| (s.segment_bytes, s.retention_bytes) = (360, Some(1))).opened(1);
+    desk.roll_once(1, 2);
+    desk.roll_once(2, 1);
+    desk.event(Event::RetentionFloor(0));
+    assert_eq!(retain(&mut desk, 0), [""; 0]);
+    desk.event(Event::RetentionFloor(2));
+    assert_eq!(retain(&mut desk, 0), ["delete-begin"]);
+    desk.applied();
+    desk.news();
+    assert_eq!(desk.partition.bounds().map(|bounds| bounds.log_start), Ok(2));
+}
+
+#[test]
 fn an_empty_segment_wants_nothing() {
     let mut desk = Desk::with(|_| {}, |s| (s.segment_bytes, s.retention_ms) = (360, Some(5_000))).opened(1);
     desk.roll_once(1, 2);

@@ -1,0 +1,96 @@
+//! Backups of the subscriptions' state in the bucket. After a state log is lost, its machine starts from the newest backup, or
+//! else from the start offsets in the metadata (S17).
+
+use std::sync::Arc;
+
+use esker_cache_core::groups::CopyName;
+use esker_gateway_core::queue::{QueueMachine, Request, Response};
+use esker_metadata_core::State;
+use esker_types::{PartitionId, WallMs, checksum};
+use futures_util::stream::{self, StreamExt};
+
+use super::Queues;
+use super::hosted::Hosted;
+use crate::coordinators::backups::{self, CLASS};
+use crate::gateway::Gateway;
+use crate::storage::bucket::Bucket;
+use crate::tiering::offload::is_chosen;
+
+/// Backups kept per partition. A restore to a recovery point needs one that is older than the point.
+const KEEP: usize = 4;
+const PARALLEL: usize = 8;
+
+impl Queues {
+    /// Backs up what has changed every `groups.copy-interval`, until cancelled.
+    pub(crate) async fn back_up(self, bucket: Bucket) {
+        let gateway = &self.shared.gateway;
+        let interval = gateway.config.groups.copy_interval.0;
+        let backing_up = async {
+            let mut swept_to = gateway.cluster.view.read(State::wall);
+            while !interval.is_zero() && !bucket.store.is_read_only() {
+                tokio::time::sleep(interval).await;
+                let all: Vec<_> = self.all_hosted().into_iter().map(|one| self.back_up_one(&bucket, one)).collect();
+                let results: Vec<Result<(), String>> = stream::iter(all).buffer_unordered(PARALLEL).collect().await;
+                let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+                self.shared.metrics.backup_failures.inc_by(failures.len() as u64);
+                if let Some(reason) = failures.first() {
+                    tracing::warn!(partitions = failures.len(), reason, "cannot back up subscriptions to the bucket");
+                }
+                match sweep(gateway, &bucket, swept_to).await {
+                    Ok(to) => swept_to = to,
+                    Err(reason) => tracing::debug!(reason, "cannot delete the backups of deleted subscriptions yet"),
+                }
+            }
+        };
+        self.shared.cancel.run_until_cancelled(backing_up).await;
+    }
+
+    async fn back_up_one(&self, bucket: &Bucket, hosted: Arc<Hosted>) -> Result<(), String> {
+        let gateway = &self.shared.gateway;
+        // A partition that is loading or moving is backed up in the next round.
+        let Ok(Response::Copy { bytes, .. }) = self.call(&hosted, Request::Copy).await else { return Ok(()) };
+        let news = hosted.log.news();
+        let version = Some((news.epoch, checksum::crc32c(&bytes)));
+        if !news.is_ready() || *hosted.backed_up.lock() == version {
+            return Ok(());
+        }
+        let (partition, incarnation) = (hosted.log.id, gateway.cluster.incarnation());
+        let name = CopyName { partition, incarnation, epoch: news.epoch, end: news.high_watermark };
+        backups::write(gateway, bucket, name, bytes, KEEP).await?;
+        *hosted.backed_up.lock() = version;
+        self.shared.metrics.backups.inc();
+        Ok(())
+    }
+}
+
+/// Gives a machine whose log has a gap its newest usable backup.
+pub async fn restore(gateway: &Gateway, partition: PartitionId, machine: &mut QueueMachine) -> Result<(), String> {
+    // A restore writes an empty backup if all others are newer than its recovery point.
+    let parse = |bytes: bytes::Bytes| match bytes.is_empty() {
+        true => Ok(false),
+        false => machine.restore(&bytes).map(|()| true).map_err(|error| error.to_string()),
+    };
+    match backups::newest(gateway, partition, parse).await.map_err(|error| error.to_string())? {
+        Some((name, true)) => tracing::info!(%partition, %name, "restored subscriptions from their backup"),
+        _ => tracing::warn!(%partition, "subscriptions have no backup and restart at their start offsets"),
+    }
+    Ok(())
+}
+
+/// Deletes the backups of state partitions that were deleted after `from` and a grace period ago. Returns how far it came.
+async fn sweep(gateway: &Gateway, bucket: &Bucket, from: WallMs) -> Result<WallMs, String> {
+    let grace = i64::try_from(gateway.config.objects.grave_grace.0.as_millis()).unwrap_or(i64::MAX);
+    let to = WallMs(gateway.cluster.ages.now().metadata.0.saturating_sub(grace));
+    let is_due = |state: &State| state.deleted_partitions().any(|row| row.deleted > from && row.deleted <= to);
+    if is_chosen(gateway) && gateway.cluster.view.read(is_due) {
+        bucket.ours(gateway.cluster.incarnation(), gateway.cluster.boot).await?;
+        let listed = bucket.store.list_all(esker_cache_core::groups::GROUPS, CLASS).await;
+        for object in listed.map_err(|error| error.to_string())? {
+            let Ok(name) = object.key.parse::<CopyName>() else { continue };
+            if gateway.cluster.view.read(|state| state.deleted(name.partition).is_some_and(|row| row.deleted <= to)) {
+                bucket.store.delete(&object.key, CLASS).await.map_err(|error| error.to_string())?;
+            }
+        }
+    }
+    Ok(to.max(from))
+}
