@@ -10,7 +10,7 @@ import clients
 
 T = TypeVar("T")
 # The parts that read what was written earlier. The others test live traffic or security.
-PARTS = ["ring", "groups", "admin", "console", "transactions", "compacted"]
+PARTS = ["ring", "groups", "admin", "console", "transactions", "compacted", "share"]
 # No record is served from memory, and each segment is folded into the manifest as soon as it is uploaded.
 SETTINGS = ["gateway.tail-cache=0", "gateway.objects.share-wait=0s", "gateway.objects.fold-segments=1", "gateway.read.replays-yield=false"]
 # Bookies always keep the newest closed segment, so one more record, with this key and value, follows those under test.

@@ -37,6 +37,7 @@ import near
 import registry
 import replay
 import rust_client
+import share
 import streams
 import transactions
 import versions
@@ -230,6 +231,7 @@ PARTS = {
     "logins": logins.checks,
     "transactions": transactions.checks,
     "compacted": compacted.checks,
+    "share": share.checks,
     "replay": replay.checks,
     "near": near.checks,
     "rust": rust_client.checks,
@@ -237,6 +239,7 @@ PARTS = {
 }
 # By name alone: programs that take long.
 PROGRAMS = {
+    "share-java": share.java_checks,
     "streams": streams.checks,
     "connect": connect.checks,
     "flink": flink.checks,
@@ -257,7 +260,7 @@ def main():
     arguments = parser.parse_args()
     left_out = [name for name in arguments.without.split(",") if name]
     names = arguments.only.split(",") if arguments.only else aged.PARTS if arguments.aged else list(PARTS)
-    if arguments.aged and (arguments.cluster or not set(names) <= set(aged.PARTS)):
+    if arguments.aged and (arguments.cluster or not set(names) <= {*aged.PARTS, "share-java"}):
         parser.error(f"--aged works only without --cluster, and with the parts {','.join(aged.PARTS)}")
     parts = [(PARTS | PROGRAMS)[name] for name in names]
     ring, report, present = Ring(arguments), Report(), []

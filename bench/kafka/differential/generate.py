@@ -54,6 +54,8 @@ class Generator:
         self.sizes = {topic: rng.choice([1, 1, 2]) for topic in self.types}
         self.partitions = [f"{topic}/{index}" for topic, size in self.sizes.items() for index in range(size)]
         self.times = ["epoch", "+0m"]
+        # Starting a JVM takes seconds.
+        self.share_client = "java" if seed % 13 == 0 else "librdkafka"
 
     def script(self) -> list[str]:
         lines = [self.cluster[0], *(self.create("create", topic) for topic in self.types)]
@@ -67,7 +69,15 @@ class Generator:
             for partition in self.partitions:
                 lines += [f"fetch {partition} isolation=committed advance=record", f"offsets {partition} at=max-timestamp",
                           f"consume {partition} isolation={self.isolation()}", f"committed {partition}"]
+        # Before the last wait for retention, which can leave nothing to consume.
+        lines.insert(next(index for index, line in enumerate(lines) if line.startswith("expire")), self.share())
         return lines
+
+    def share(self) -> str:
+        rng = self.random
+        acks = "".join(rng.choices("aaajox", k=rng.choice([1, 3, 7])))
+        return (f"share {self.partition()} client={self.share_client} isolation={self.isolation()} acks={acks} "
+                f"max-records={rng.choice([1, 4, 500])}")
 
     def partition(self) -> str:
         return self.random.choice(self.partitions)

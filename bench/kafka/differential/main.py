@@ -12,6 +12,7 @@ from collections import Counter
 from pathlib import Path
 
 import differences
+import shares
 from apache import ApacheKafka
 from generate import generate
 from runner import STEPS, Finding, Runner
@@ -93,6 +94,7 @@ def main() -> None:
         print("\n".join(f"# {name}\n{render(script)}" for name, script in scripts.items()), end="")
         return
     differences.check_manual()
+    shares.libs = options.libs
     # Worker processes inherit the handler, so that they stop their clusters too.
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -17,6 +17,7 @@ import groups
 import offsets
 import outages
 import producers
+import shares
 import topics
 from client import Address
 from cluster import Cluster
@@ -28,12 +29,12 @@ STEPS: dict[str, Callable[[World, Step], None]] = {
     "create": topics.create, "recreate": topics.recreate, "config": topics.config, "delete-records": topics.delete_records,
     "produce": producers.produce, "commit": producers.end, "abort": producers.end, "fence": producers.fence, "time-out": producers.time_out,
     "commit-offset": groups.commit_offset, "committed": groups.committed,
-    "fetch": fetches.fetch, "consume": fetches.consume, "offsets": offsets.offsets,
+    "fetch": fetches.fetch, "consume": fetches.consume, "offsets": offsets.offsets, "share": shares.share,
     "roll": ageing.roll, "offload": ageing.offload, "evict": ageing.evict, "fold": ageing.fold, "compact": ageing.compact,
     "expire": ageing.expire, "move": ageing.move, "kill": outages.kill, "restore": outages.restore,
 }
 # These change nothing, so a script continues after one fails: one fault does not hide the next.
-READS = ("fetch", "consume", "offsets", "committed")
+READS = ("fetch", "consume", "offsets", "committed", "share")
 
 
 class Finding(NamedTuple):
