@@ -24,6 +24,7 @@ mod offsets;
 mod out;
 mod pending;
 mod record;
+mod share;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -41,4 +42,5 @@ pub use self::kafka_layout::in_kafka_layout;
 pub use self::machine::GroupMachine;
 pub use self::mirrored::{clamp_mirrored, may_mirror};
 pub use self::record::Key;
+pub use self::share::{ShareHeartbeat, ShareHeartbeated};
 pub use self::topics::{Times, Topics};

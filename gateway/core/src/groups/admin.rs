@@ -44,6 +44,7 @@ impl Group {
         let (protocol_type, kind, members) = match &self.kind {
             Kind::Classic(classic) => (classic.protocol_type.clone(), "classic", classic.members.len()),
             Kind::Consumer(consumer) => ("consumer".to_owned(), "consumer", consumer.members.len()),
+            Kind::Share(share) => ("share".to_owned(), "share", share.member_count()),
         };
         let state = self.state();
         let passes =

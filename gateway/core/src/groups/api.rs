@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use esker_types::{ErrorCode, PartitionId, TopicId};
 
+use super::share::{ShareHeartbeat, ShareHeartbeated};
 use crate::ask::{End, Enrol};
 
 /// One request about one group (but for `List`).
@@ -39,6 +40,13 @@ pub enum Request {
     ConsumerDescribe {
         group: String,
     },
+    ShareHeartbeat(ShareHeartbeat),
+    /// Answered with [`Response::ConsumerDescribe`].
+    ShareDescribe {
+        group: String,
+        /// Creates an empty share group if the id is unused.
+        create: bool,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -58,6 +66,7 @@ pub enum Response {
     DeleteOffsets(Result<Vec<Result<(), ErrorCode>>, ErrorCode>),
     ConsumerHeartbeat(Result<ConsumerHeartbeated, Refused>),
     ConsumerDescribe(Result<ConsumerDescribed, ErrorCode>),
+    ShareHeartbeat(Result<ShareHeartbeated, Refused>),
 }
 
 /// Who a member says it is.
@@ -227,7 +236,7 @@ pub struct DescribedMember {
 pub struct List {
     /// Names of states, in any case.
     pub states: Vec<String>,
-    /// `classic`, `consumer`, in any case.
+    /// `classic`, `consumer`, `share`, in any case.
     pub types: Vec<String>,
 }
 
@@ -334,7 +343,9 @@ impl Request {
             Request::Pend(r) => &r.commit.group,
             Request::Fetch(r) => &r.group,
             Request::ConsumerHeartbeat(r) => &r.group,
+            Request::ShareHeartbeat(r) => &r.group,
             Request::Describe { group }
+            | Request::ShareDescribe { group, .. }
             | Request::Delete { group }
             | Request::DeleteOffsets { group, .. }
             | Request::ConsumerDescribe { group } => group,
@@ -349,6 +360,7 @@ impl Request {
             | Request::Sync(_)
             | Request::Heartbeat(_)
             | Request::Leave(_)
+            | Request::ShareHeartbeat(_)
             | Request::ConsumerHeartbeat(_) => true,
             Request::Commit(_)
             | Request::MirrorOffsets(_)
@@ -357,6 +369,7 @@ impl Request {
             | Request::Fetch(_)
             | Request::Describe { .. }
             | Request::ConsumerDescribe { .. }
+            | Request::ShareDescribe { .. }
             | Request::Delete { .. }
             | Request::DeleteOffsets { .. }
             | Request::List(_) => false,
@@ -383,7 +396,11 @@ impl Request {
                 let message = "the group coordinator is not available".to_owned();
                 Response::ConsumerHeartbeat(Err(Refused { code, message }))
             }
-            Request::ConsumerDescribe { .. } => Response::ConsumerDescribe(Err(code)),
+            Request::ShareHeartbeat(_) => {
+                let message = "the group's coordinator is not available".to_owned();
+                Response::ShareHeartbeat(Err(Refused { code, message }))
+            }
+            Request::ConsumerDescribe { .. } | Request::ShareDescribe { .. } => Response::ConsumerDescribe(Err(code)),
         }
     }
 
@@ -406,6 +423,7 @@ impl Request {
                     let topics = r.topics.iter().flatten().map(|t| t.len() + 24).sum::<usize>();
                     topics + r.owned.iter().flatten().map(|(_, p)| 64 + 4 * p.len()).sum::<usize>()
                 }
+                Request::ShareHeartbeat(r) => r.bytes() + 24 * r.topics.as_ref().map_or(0, Vec::len),
                 _ => 0,
             }
     }
@@ -424,6 +442,7 @@ impl Response {
             Response::Describe(described) => described.error,
             Response::List(_) | Response::Ended => None,
             Response::ConsumerHeartbeat(outcome) => outcome.as_ref().err().map(|refused| refused.code),
+            Response::ShareHeartbeat(outcome) => outcome.as_ref().err().map(|refused| refused.code),
             Response::ConsumerDescribe(outcome) => outcome.as_ref().err().copied(),
         }
     }

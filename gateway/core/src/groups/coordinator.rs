@@ -10,6 +10,7 @@ use super::group::{Group, Kind};
 use super::out::{Cx, Out};
 use super::pending::Pending;
 use super::record::{Key, decode};
+use super::share::Share;
 use super::topics::Topics;
 use crate::machine::{Effect, PIECE, ReplayError, Seq, Snapshot, Ticket};
 
@@ -70,6 +71,7 @@ impl Coordinator {
             }
             Key::Classic { group } | Key::Consumer { group } => group,
             Key::Member { group, .. } | Key::Offset { group, .. } => group,
+            Key::Share { group } | Key::ShareMember { group, .. } => group,
         };
         if value.is_none() && !self.groups.contains_key(name) {
             return Ok(());
@@ -96,12 +98,28 @@ impl Coordinator {
                     consumer.drop_member(member);
                 }
             }
+            (Key::Share { .. }, Some(value)) => {
+                let value = decode(value)?;
+                share_of(group).load(value);
+            }
+            (Key::Share { .. }, None) if matches!(group.kind, Kind::Share(_)) => {
+                group.kind = Kind::Classic(Classic::new(name, 0));
+            }
+            (Key::ShareMember { member, .. }, Some(value)) => {
+                let value = decode(value)?;
+                share_of(group).load_member(member, value);
+            }
+            (Key::ShareMember { member, .. }, None) => {
+                if let Kind::Share(share) = &mut group.kind {
+                    share.drop_member(member);
+                }
+            }
             (Key::Offset { group: name, topic, partition }, value) => {
                 let value = value.map(decode).transpose()?;
                 group.offsets.set(name, topic, *partition, value);
             }
             // Of a kind that the group was before.
-            (Key::Classic { .. } | Key::Consumer { .. }, _) => {}
+            (Key::Classic { .. } | Key::Consumer { .. } | Key::Share { .. }, _) => {}
             (Key::Barrier | Key::TakenOver | Key::Pending { .. } | Key::Producer { .. }, _) => {}
         }
         if group.is_void() {
@@ -182,7 +200,14 @@ impl Coordinator {
         request: Request,
         name: &str,
     ) {
+        if let Request::ShareHeartbeat(r) = &request
+            && let Err(refused) = r.validate()
+        {
+            return self.out.answer(ticket, Response::ShareHeartbeat(Err(refused)));
+        }
         let creates = match &request {
+            Request::ShareHeartbeat(r) => r.epoch == super::JOIN_EPOCH,
+            Request::ShareDescribe { create, .. } => *create,
             Request::Join(r) => r.who.member.is_empty(),
             Request::Commit(r) | Request::MirrorOffsets(r) => r.generation < 0,
             Request::ConsumerHeartbeat(r) => r.epoch == super::JOIN_EPOCH,
@@ -196,11 +221,7 @@ impl Coordinator {
             };
             return self.out.answer(ticket, request.refuse(code));
         }
-        let grows = matches!(request, Request::Join(_) | Request::Commit(_) | Request::ConsumerHeartbeat(_));
-        if (grows || matches!(request, Request::MirrorOffsets(_)))
-            && self.bytes >= self.config.state_bytes_max
-            && creates
-        {
+        if self.bytes >= self.config.state_bytes_max && creates {
             return self.out.answer(ticket, request.refuse(ErrorCode::CoordinatorUnavailable));
         }
         if !self.groups.contains_key(name) {
@@ -335,7 +356,17 @@ fn consumer_of(group: &mut Group) -> &mut Consumer {
     }
     match &mut group.kind {
         Kind::Consumer(consumer) => consumer,
-        Kind::Classic(_) => unreachable!("just made"),
+        Kind::Classic(_) | Kind::Share(_) => unreachable!("just made"),
+    }
+}
+
+fn share_of(group: &mut Group) -> &mut Share {
+    if !matches!(group.kind, Kind::Share(_)) {
+        group.kind = Kind::Share(Share::new(&group.name, 0));
+    }
+    match &mut group.kind {
+        Kind::Share(share) => share,
+        Kind::Classic(_) | Kind::Consumer(_) => unreachable!("just set"),
     }
 }
 
@@ -343,6 +374,7 @@ fn key_group(key: &Key) -> &str {
     match key {
         Key::Classic { group } | Key::Consumer { group } => group,
         Key::Member { group, .. } | Key::Offset { group, .. } => group,
+        Key::Share { group } | Key::ShareMember { group, .. } => group,
         Key::Barrier | Key::TakenOver | Key::Pending { .. } | Key::Producer { .. } => "",
     }
 }
@@ -362,6 +394,11 @@ fn absent(request: &Request, topics: &dyn Topics) -> Response {
         Request::ConsumerHeartbeat(r) => Response::ConsumerHeartbeat(Err(super::Refused {
             code: ErrorCode::UnknownGroup,
             message: format!("there is no group {:?}", r.group),
+        })),
+        // After the loss of the log, this makes the member join again. UnknownGroup would be fatal to it.
+        Request::ShareHeartbeat(r) => Response::ShareHeartbeat(Err(super::Refused {
+            code: ErrorCode::UnknownMember,
+            message: format!("there is no group {:?}: join again with epoch 0", r.group),
         })),
         _ => request.refuse(ErrorCode::UnknownGroup),
     }

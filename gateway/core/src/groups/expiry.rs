@@ -16,7 +16,8 @@ impl Group {
         for (topic, partition) in gone {
             self.offsets.delete(cx.out, &self.name, &topic, partition);
         }
-        let over = self.is_empty() && self.offsets.is_empty() && self.deadline().is_none();
+        let is_kept = matches!(&self.kind, Kind::Share(share) if !share.is_expired(cx));
+        let over = !is_kept && self.is_empty() && self.offsets.is_empty() && self.deadline().is_none();
         if over {
             self.forget_members(cx.out);
         }

@@ -5,6 +5,7 @@ use super::classic::{CONSUMERS, Classic};
 use super::consumer::Consumer;
 use super::offsets::Offsets;
 use super::out::{Cx, Out};
+use super::share::Share;
 use crate::machine::Ticket;
 
 /// One group: its members by one protocol or the other, and the offsets that it committed.
@@ -21,6 +22,7 @@ pub struct Group {
 pub enum Kind {
     Classic(Classic),
     Consumer(Consumer),
+    Share(Share),
 }
 
 impl Group {
@@ -38,6 +40,7 @@ impl Group {
         let members = match &self.kind {
             Kind::Classic(classic) => classic.bytes(),
             Kind::Consumer(consumer) => consumer.bytes(),
+            Kind::Share(share) => share.bytes(),
         };
         self.name.len() + members + self.offsets.bytes
     }
@@ -46,6 +49,7 @@ impl Group {
         let members = match &self.kind {
             Kind::Classic(classic) => classic.is_void(),
             Kind::Consumer(consumer) => consumer.is_void(),
+            Kind::Share(share) => share.is_void(),
         };
         members && self.offsets.is_empty()
     }
@@ -55,6 +59,7 @@ impl Group {
         match &self.kind {
             Kind::Classic(classic) => classic.is_empty(),
             Kind::Consumer(consumer) => consumer.members.is_empty(),
+            Kind::Share(share) => share.member_count() == 0,
         }
     }
 
@@ -62,6 +67,7 @@ impl Group {
         match &self.kind {
             Kind::Classic(classic) => classic.state(),
             Kind::Consumer(consumer) => consumer.state(),
+            Kind::Share(share) => share.state(),
         }
     }
 
@@ -69,6 +75,7 @@ impl Group {
         match &self.kind {
             Kind::Classic(classic) => classic.subscribes(topic),
             Kind::Consumer(consumer) => consumer.subscribes(topic),
+            Kind::Share(_) => false,
         }
     }
 
@@ -76,6 +83,7 @@ impl Group {
         match &self.kind {
             Kind::Classic(classic) => classic.deadline(),
             Kind::Consumer(consumer) => consumer.deadline(),
+            Kind::Share(share) => share.deadline(),
         }
     }
 
@@ -83,6 +91,7 @@ impl Group {
         match &mut self.kind {
             Kind::Classic(classic) => classic.start(now, config),
             Kind::Consumer(consumer) => consumer.start(now, config),
+            Kind::Share(share) => share.start(now, config),
         }
     }
 
@@ -90,6 +99,7 @@ impl Group {
         match &mut self.kind {
             Kind::Classic(classic) => classic.tick(cx),
             Kind::Consumer(consumer) => consumer.tick(cx),
+            Kind::Share(share) => share.tick(cx),
         }
         self.maybe_downgrade(cx);
         self.store(cx.out);
@@ -99,6 +109,7 @@ impl Group {
         match &mut self.kind {
             Kind::Classic(classic) => classic.store(out),
             Kind::Consumer(consumer) => consumer.store(out),
+            Kind::Share(share) => share.store(out),
         }
     }
 
@@ -111,6 +122,7 @@ impl Group {
             }
             Kind::Classic(_) => {}
             Kind::Consumer(consumer) => consumer.forget(out),
+            Kind::Share(share) => share.forget(out),
         }
     }
 
@@ -123,6 +135,7 @@ impl Group {
                     let synced = consumer.sync(cx, &r);
                     cx.answer(ticket, Response::Sync(synced));
                 }
+                Kind::Share(_) => cx.answer(ticket, Response::Sync(Err(ErrorCode::UnknownMember))),
             },
             Request::ConsumerHeartbeat(r) => {
                 let result = self.consumer_heartbeat(cx, &r);
@@ -151,7 +164,7 @@ impl Group {
                 let joined = consumer.join(cx, &r);
                 cx.answer(ticket, Response::Join(joined));
             }
-            Kind::Consumer(_) => {
+            Kind::Consumer(_) | Kind::Share(_) => {
                 cx.answer(ticket, Request::Join(r).refuse(ErrorCode::InconsistentGroupProtocol));
             }
         }
@@ -163,10 +176,12 @@ impl Group {
             Request::Heartbeat(r) => Response::Heartbeat(match &mut self.kind {
                 Kind::Classic(classic) => classic.heartbeat(cx, &r.who, r.generation),
                 Kind::Consumer(consumer) => consumer.classic_heartbeat(cx, &r.who, r.generation),
+                Kind::Share(_) => Err(ErrorCode::UnknownMember),
             }),
             Request::Leave(r) => Response::Leave(Ok(match &mut self.kind {
                 Kind::Classic(classic) => classic.leave(cx, &r.members),
                 Kind::Consumer(consumer) => consumer.classic_leave(cx, &r.members),
+                Kind::Share(_) => vec![Err(ErrorCode::UnknownMember); r.members.len()],
             })),
             Request::Commit(r) => Response::Commit(match self.check_commit(cx, &r) {
                 Ok(()) => self.offsets.commit(cx, &self.name, &r),
@@ -184,12 +199,31 @@ impl Group {
             Request::Describe { group } => Response::Describe(match &self.kind {
                 Kind::Classic(classic) => classic.describe(),
                 // This request knows classic groups only.
-                Kind::Consumer(_) => Described::failed(&group, None),
+                Kind::Consumer(_) | Kind::Share(_) => Described::failed(&group, None),
             }),
             Request::ConsumerDescribe { .. } => Response::ConsumerDescribe(match &self.kind {
                 Kind::Consumer(consumer) => Ok(consumer.describe(cx.topics)),
-                Kind::Classic(_) => Err(ErrorCode::UnknownGroup),
+                Kind::Classic(_) | Kind::Share(_) => Err(ErrorCode::UnknownGroup),
             }),
+            Request::ShareHeartbeat(r) => Response::ShareHeartbeat(match self.share(cx) {
+                Some(share) => share.heartbeat(cx, &r),
+                None => {
+                    let message = format!("group {:?} is not a share group: use another group id", r.group);
+                    Err(Refused { code: ErrorCode::UnknownGroup, message })
+                }
+            }),
+            Request::ShareDescribe { create, .. } => Response::ConsumerDescribe(match self.share(cx) {
+                Some(share) => {
+                    if create && share.is_void() {
+                        share.bump(cx);
+                    }
+                    Ok(share.describe())
+                }
+                None => Err(ErrorCode::UnknownGroup),
+            }),
+            Request::DeleteOffsets { .. } if matches!(self.kind, Kind::Share(_)) => {
+                request.refuse(ErrorCode::UnknownGroup)
+            }
             Request::Delete { .. } => Response::Delete(self.delete(cx)),
             Request::DeleteOffsets { partitions, .. } => Response::DeleteOffsets(self.delete_offsets(cx, &partitions)),
             Request::List(_)
@@ -201,11 +235,23 @@ impl Group {
         }
     }
 
+    /// The group as a share group. An id that holds nothing yet becomes one.
+    fn share(&mut self, cx: &Cx<'_>) -> Option<&mut Share> {
+        if self.is_void() {
+            self.kind = Kind::Share(Share::new(&self.name, cx.wall));
+        }
+        match &mut self.kind {
+            Kind::Share(share) => Some(share),
+            Kind::Classic(_) | Kind::Consumer(_) => None,
+        }
+    }
+
     /// Whether whoever it is may commit offsets of the group.
     pub fn check_commit(&mut self, cx: &mut Cx<'_>, r: &Commit) -> Result<(), ErrorCode> {
         match &mut self.kind {
             Kind::Classic(classic) => classic.check_commit(cx, &r.who, r.generation),
             Kind::Consumer(consumer) => consumer.check_commit(r),
+            Kind::Share(_) => Err(ErrorCode::UnknownGroup),
         }
     }
 
@@ -216,6 +262,10 @@ impl Group {
     ) -> Result<super::ConsumerHeartbeated, Refused> {
         match &mut self.kind {
             Kind::Consumer(consumer) => consumer.heartbeat(cx, r),
+            Kind::Share(_) => {
+                let message = format!("group {:?} is a share group: use another group id", r.group);
+                Err(Refused { code: ErrorCode::UnknownGroup, message })
+            }
             Kind::Classic(_) if r.epoch == super::JOIN_EPOCH => self.upgrade(cx, r),
             // The others went on without it: it may join again, which clients do when they hear this.
             Kind::Classic(classic) if classic.protocol_type == CONSUMERS && cx.topics.protocols_mix() => {

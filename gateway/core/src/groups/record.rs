@@ -42,6 +42,13 @@ pub enum Key {
     },
     /// Stands behind offsets that were taken over after records of the log were lost: it is made good for.
     TakenOver,
+    Share {
+        group: String,
+    },
+    ShareMember {
+        group: String,
+        member: String,
+    },
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -69,6 +76,8 @@ const BARRIER: u32 = 5;
 const TAKEN_OVER: u32 = 6;
 const PENDING: u32 = 7;
 const PRODUCER: u32 = 8;
+const SHARE: u32 = 9;
+const SHARE_MEMBER: u32 = 10;
 
 impl Key {
     pub fn encode(&self) -> Bytes {
@@ -85,6 +94,8 @@ impl Key {
             Key::Consumer { group } => record(CONSUMER, group, "", 0),
             Key::Member { group, member } => record(MEMBER, group, member, 0),
             Key::Offset { group, topic, partition } => record(OFFSET, group, topic, *partition),
+            Key::Share { group } => record(SHARE, group, "", 0),
+            Key::ShareMember { group, member } => record(SHARE_MEMBER, group, member, 0),
             Key::Barrier => record(BARRIER, "", "", 0),
             Key::TakenOver => record(TAKEN_OVER, "", "", 0),
             Key::Pending { producer, group, topic, partition } => {
@@ -111,6 +122,8 @@ impl Key {
             CONSUMER => Ok(Key::Consumer { group }),
             MEMBER => Ok(Key::Member { group, member: name }),
             OFFSET => Ok(Key::Offset { group, topic: name, partition }),
+            SHARE => Ok(Key::Share { group }),
+            SHARE_MEMBER => Ok(Key::ShareMember { group, member: name }),
             BARRIER => Ok(Key::Barrier),
             TAKEN_OVER => Ok(Key::TakenOver),
             PENDING => Ok(Key::Pending { producer, group, topic: name, partition }),

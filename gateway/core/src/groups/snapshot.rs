@@ -47,6 +47,7 @@ fn write_groups(
             Kind::Classic(classic) if classic.stored => classic.store_all(out),
             Kind::Classic(_) => {}
             Kind::Consumer(consumer) => consumer.store_all(out),
+            Kind::Share(share) => share.store_all(out),
         }
         // What was read may have had another size: a newer build wrote more, or less.
         *bytes = *bytes + group.bytes() - size;

@@ -7,6 +7,7 @@ mod mixed;
 mod mixed_model;
 mod offsets;
 mod patterns;
+mod share;
 mod transactions;
 mod waiting;
 mod world;

@@ -39,4 +39,12 @@ pub trait Topics {
     fn protocols_mix(&self) -> bool;
     /// What the owner of a group chose for it.
     fn times(&self, group: &str) -> Times;
+    /// The same for a share group.
+    fn share_times(&self, group: &str) -> Times {
+        self.times(group)
+    }
+    /// Whether the metadata lists a subscription of the share group to this topic. None: to any topic.
+    fn shares(&self, _group: &str, _topic: Option<TopicId>) -> bool {
+        false
+    }
 }

@@ -143,7 +143,7 @@ impl Liar {
     fn request(&mut self) -> Request {
         let (group, who) = (self.group(), self.who());
         let fresh = std::array::from_fn(|_| self.random.below(4) as u8);
-        match self.random.below(16) {
+        match self.random.below(19) {
             0..=3 => Request::Join(Join {
                 group,
                 who,
@@ -191,6 +191,16 @@ impl Liar {
                 3 => Request::DeleteOffsets { group, partitions: self.many(4, Self::partition) },
                 _ => Request::List(List { states: self.many(2, Self::text), types: self.many(2, Self::text) }),
             },
+            16 => Request::ShareDescribe { group, create: self.random.below(8) == 0 },
+            17..=18 => Request::ShareHeartbeat(crate::groups::ShareHeartbeat {
+                group,
+                member: who.member,
+                epoch: self.number(),
+                rack: self.coin().then(|| self.text()),
+                client_id: self.text(),
+                client_host: "/h".into(),
+                topics: self.coin().then(|| self.many(4, Self::text)),
+            }),
             _ => Request::ConsumerHeartbeat(ConsumerHeartbeat {
                 group,
                 who,
@@ -238,13 +248,14 @@ fn check_bounds(world: &World) {
     assert!(bytes <= config.state_bytes_max + slack, "{bytes} bytes of state");
 }
 
-/// Offsets and members of the consumer protocol, which do not depend on who waits for what.
+/// Offsets, and members of consumer and share groups, which do not depend on who waits for what.
 fn shown(coordinator: &mut Coordinator, world: &World) -> Vec<String> {
     let mut all = Vec::new();
     for (ticket, group) in (1..).zip(GROUPS) {
         let group = group.to_owned();
         let fetch = Request::Fetch(Fetch { group: group.clone(), member: None, partitions: None, stable: false });
-        for (ticket, request) in [(2 * ticket, fetch), (2 * ticket + 1, Request::ConsumerDescribe { group })] {
+        let share = Request::ShareDescribe { group: group.clone(), create: false };
+        for (ticket, request) in (3 * ticket..).zip([fetch, share, Request::ConsumerDescribe { group }]) {
             coordinator.request(world.now, world.wall, &world.topics, ticket, request);
             while let Some(effect) = coordinator.poll() {
                 match effect {
@@ -266,6 +277,7 @@ fn hostile_requests_leave_the_coordinator_whole() {
     rounds("hostile_requests", 300_000, |seed| {
         let mut world = World::new(config());
         world.prompt = false;
+        world.topics.shared.push(topic_id("t"));
         let mut liar = Liar { random: Random(seed), ids: Vec::new(), epochs: Vec::new() };
         let mut waiting: Vec<(u64, bool)> = Vec::new();
         for _ in 0..REQUESTS {

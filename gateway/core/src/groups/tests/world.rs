@@ -28,6 +28,8 @@ pub struct FakeTopics {
     pub old_gateways: bool,
     /// Principals, each with a topic that it may not describe.
     pub denied: Vec<(&'static str, &'static str)>,
+    /// Topics to which every share group has a subscription.
+    pub shared: Vec<TopicId>,
 }
 
 pub fn topic_id(name: &str) -> TopicId {
@@ -108,6 +110,10 @@ impl Topics for FakeTopics {
 
     fn times(&self, _: &str) -> Times {
         self.times
+    }
+
+    fn shares(&self, _: &str, topic: Option<TopicId>) -> bool {
+        self.shared.iter().any(|shared| topic.is_none_or(|topic| topic == *shared))
     }
 }
 
