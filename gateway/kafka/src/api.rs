@@ -95,7 +95,7 @@ apis! {
     Metadata 3 metadata 0..=13 flexible 9;
     OffsetCommit 8 offset_commit 1..=9 flexible 8;
     OffsetFetch 9 offset_fetch 1..=9 flexible 6;
-    FindCoordinator 10 find_coordinator 0..=4 flexible 3;
+    FindCoordinator 10 find_coordinator 0..=6 flexible 3;
     JoinGroup 11 join_group 0..=9 flexible 6;
     Heartbeat 12 heartbeat 0..=4 flexible 4;
     LeaveGroup 13 leave_group 0..=5 flexible 4;
@@ -142,6 +142,13 @@ apis! {
     ConsumerGroupDescribe 69 consumer_group_describe 0..=1 flexible 0;
     ListConfigResources 74 list_config_resources 0..=1 flexible 0;
     DescribeTopicPartitions 75 describe_topic_partitions 0..=0 flexible 0;
+    ShareGroupHeartbeat 76 share_group_heartbeat 1..=1 flexible 0;
+    ShareGroupDescribe 77 share_group_describe 1..=1 flexible 0;
+    ShareFetch 78 share_fetch 1..=2 flexible 0;
+    ShareAcknowledge 79 share_acknowledge 1..=2 flexible 0;
+    DescribeShareGroupOffsets 90 describe_share_group_offsets 0..=1 flexible 0;
+    AlterShareGroupOffsets 91 alter_share_group_offsets 0..=0 flexible 0;
+    DeleteShareGroupOffsets 92 delete_share_group_offsets 0..=0 flexible 0;
 }
 
 impl Api {

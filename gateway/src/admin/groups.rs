@@ -9,17 +9,17 @@ use esker_kafka::member_assignment;
 use esker_metadata_core::rights::Operation;
 use esker_types::{ErrorCode, GatewayId};
 
-use super::{Caller, Denied, Refusal, offsets, producers};
+use super::{Caller, Denied, Refusal, offsets, producers, share};
 use crate::config::Rights;
 use crate::security::auth::Resource;
 
 /// Kafka's state of a group that does not exist.
 const DEAD: &str = "Dead";
 
-/// A group of either protocol, without the topics that the caller may not describe.
+/// A group of any type, without the topics that the caller may not describe.
 pub struct Summary {
     pub state: &'static str,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer` or `share`.
     pub kind: &'static str,
     pub protocol_type: String,
     pub assignor: String,
@@ -83,10 +83,14 @@ pub(super) fn authorize_group(caller: Caller<'_>, request: &Request) -> Result<(
         | Request::Heartbeat(_)
         | Request::Leave(_)
         | Request::ConsumerHeartbeat(_)
+        | Request::ShareHeartbeat(_)
         | Request::MirrorOffsets(_)
         | Request::Commit(_) => Operation::Read,
         Request::Pend(pend) => producers::authorize_transactional(caller, &pend.enrol.id).map(|()| Operation::Read)?,
-        Request::Fetch(_) | Request::Describe { .. } | Request::ConsumerDescribe { .. } => Operation::Describe,
+        Request::Fetch(_)
+        | Request::Describe { .. }
+        | Request::ConsumerDescribe { .. }
+        | Request::ShareDescribe { .. } => Operation::Describe,
         Request::Delete { .. } | Request::DeleteOffsets { .. } => Operation::Delete,
         // Requests between gateways, about all groups of a coordinator.
         Request::List(_) | Request::End(_) => return caller.authorize(Operation::ClusterAction, Resource::Cluster),
@@ -97,6 +101,7 @@ pub(super) fn authorize_group(caller: Caller<'_>, request: &Request) -> Result<(
 fn authorize_topics(caller: Caller<'_>, request: &Request) -> Result<(), Denied> {
     let (operation, topics): (_, BTreeSet<&String>) = match request {
         Request::ConsumerHeartbeat(beat) => (Operation::Describe, beat.topics.iter().flatten().collect()),
+        Request::ShareHeartbeat(beat) => (Operation::Describe, beat.topics.iter().flatten().collect()),
         Request::Commit(commit) | Request::MirrorOffsets(commit) => {
             (Operation::Read, commit.offsets.iter().map(|at| &at.topic).collect())
         }
@@ -120,7 +125,10 @@ pub(super) async fn forward(caller: Caller<'_>, mut request: Request) -> Respons
             pend.enrol.partition = caller.groups.partition(&pend.commit.group).unwrap_or(pend.enrol.partition);
             None
         }
-        Request::Delete { group } => Some(format!("delete group {group}")),
+        Request::Delete { group } => match share::delete_all_offsets(caller, group).await {
+            Ok(()) => Some(format!("delete group {group}")),
+            Err(code) => return Response::Delete(Err(code)),
+        },
         Request::DeleteOffsets { group, partitions } if !partitions.is_empty() => {
             Some(offsets::audit_text("delete", group, partitions.iter().map(|(topic, _)| topic)))
         }
@@ -176,6 +184,12 @@ pub async fn summarize(caller: Caller<'_>, name: &str) -> Result<Summary, Refusa
         }
         other => return Err(failure(&other)),
     };
+    if summary.state == DEAD
+        && let Response::ConsumerDescribe(Ok(group)) =
+            forward(caller, Request::ShareDescribe { group: name.to_owned(), create: false }).await
+    {
+        summary = Summary { kind: "share", protocol_type: "share".to_owned(), ..of_consumer(group) };
+    }
     let fetch = Fetch { group: name.to_owned(), member: None, partitions: None, stable: false };
     summary.offsets = match forward(caller, Request::Fetch(fetch)).await {
         Response::Fetch(Ok(offsets)) => offsets,

@@ -31,6 +31,7 @@ pub mod quorum;
 pub mod quotas;
 pub mod recovery_point;
 pub mod segments;
+pub mod share;
 pub mod topics;
 pub mod trash;
 pub mod usage;

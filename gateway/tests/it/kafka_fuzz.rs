@@ -22,7 +22,7 @@ use esker_wire::batch::Compression;
 use self::mutate::{Random, mutate};
 use crate::kafka_client::{Kafka, batch, fetch_of, produce_of, values};
 use crate::world::World;
-use crate::{kafka_rights_fuzz, kafka_transactions_fuzz};
+use crate::{kafka_rights_fuzz, kafka_share_client, kafka_transactions_fuzz};
 
 #[path = "../../kafka/src/tests/mutate.rs"]
 pub mod mutate;
@@ -226,6 +226,7 @@ fn valid(api: Api, version: i16, random: &mut Random) -> Request {
             let group_ids = vec![format!("new-{group}")];
             Request::ConsumerGroupDescribe(consumer_group_describe::Request { group_ids, ..Default::default() })
         }
+        share if share.name().contains("Share") => kafka_share_client::valid(share, topic, group, member, random),
         other => match kafka_rights_fuzz::valid(other, topic.clone(), random) {
             Some(request) => request,
             None => {

@@ -8,7 +8,7 @@ use crate::world::{World, within};
 
 const GROUP: i8 = 32;
 
-/// Values and where they come from, in the order of names.
+/// The configs of the consumer protocol: values and where they come from, in the order of names.
 async fn shown(kafka: &mut Kafka, group: &str) -> Vec<(String, String, i8)> {
     let resource = describe_configs::Resource {
         resource_type: GROUP,
@@ -22,7 +22,7 @@ async fn shown(kafka: &mut Kafka, group: &str) -> Vec<(String, String, i8)> {
     };
     let result = answer.results.remove(0);
     assert_eq!((result.error_code, result.resource_name.as_str()), (code::NONE, group));
-    let configs = result.configs.into_iter();
+    let configs = result.configs.into_iter().filter(|config| config.name.starts_with("consumer."));
     configs.map(|config| (config.name, config.value.expect("a value"), config.config_source)).collect()
 }
 

@@ -12,7 +12,7 @@ use crate::world::World;
 /// Kinds and names; none is the default.
 type Entity<'a> = &'a [(&'a str, Option<&'a str>)];
 
-async fn alter(kafka: &mut Kafka, entity: Entity<'_>, key: &str, value: Option<f64>) -> i16 {
+pub async fn alter(kafka: &mut Kafka, entity: Entity<'_>, key: &str, value: Option<f64>) -> i16 {
     let part = |(kind, name): &(&str, Option<&str>)| alter_api::Entity {
         entity_type: (*kind).to_owned(),
         entity_name: name.map(str::to_owned),

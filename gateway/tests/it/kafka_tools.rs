@@ -82,19 +82,19 @@ async fn the_metadata_version_is_a_finalized_feature() {
     let request = Request::ApiVersions(api_versions::Request { client_software_name, client_software_version });
     let Response::ApiVersions(answer) = kafka.ask(4, request).await else { panic!("another answer") };
     let features: Vec<_> = answer.finalized_features.iter().map(|f| (f.name.as_str(), f.max_version_level)).collect();
-    assert_eq!(features, [("metadata.version", 25), ("transaction.version", 2)]);
+    assert_eq!(features, [("metadata.version", 25), ("share.version", 2), ("transaction.version", 2)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unsupported_requests_are_counted_by_api_and_version() {
     let (world, _) = start().await;
-    for (key, version) in [(0i16, 2i16), (0, 2), (76, 1), (-7, 999)] {
+    for (key, version) in [(0i16, 2i16), (0, 2), (88, 0), (-7, 999)] {
         let mut kafka = Kafka::connect(&world, "gateway-1").await;
         kafka.raw(&[&key.to_be_bytes()[..], &version.to_be_bytes(), b"\0\0\0\x01\0\x03old"].concat()).await;
         assert_eq!(kafka.frame().await, None);
     }
     let metrics = world.gateways["gateway-1"].metrics();
-    for (api, version, count) in [("Produce", "2", 2), ("76", "1", 1), ("other", "other", 1)] {
+    for (api, version, count) in [("Produce", "2", 2), ("88", "0", 1), ("other", "other", 1)] {
         let line = format!("kafka_unsupported_requests_total{{api=\"{api}\",version=\"{version}\"}} {count}\n");
         assert!(metrics.contains(&line), "{line} is missing");
     }

@@ -32,6 +32,8 @@ mod kafka_quotas;
 mod kafka_replay;
 mod kafka_rights;
 mod kafka_rights_fuzz;
+mod kafka_share;
+mod kafka_share_client;
 mod kafka_tls;
 mod kafka_tools;
 mod kafka_topics;

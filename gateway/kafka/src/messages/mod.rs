@@ -12,6 +12,8 @@ mod logins;
 mod offsets;
 mod quorum;
 mod quotas;
+mod share_data;
+mod share_groups;
 mod topics;
 mod transactions;
 
@@ -31,6 +33,11 @@ pub use logins::{alter_user_scram_credentials, describe_user_scram_credentials, 
 pub use offsets::{offset_commit, offset_delete, offset_fetch};
 pub use quorum::describe_quorum;
 pub use quotas::{alter_client_quotas, describe_client_quotas};
+pub use share_data::{share_acknowledge, share_fetch};
+pub use share_groups::{
+    alter_share_group_offsets, delete_share_group_offsets, describe_share_group_offsets, share_group_describe,
+    share_group_heartbeat,
+};
 pub use topics::{create_partitions, create_topics, delete_records, delete_topics};
 pub use transactions::{
     add_offsets_to_txn, add_partitions_to_txn, describe_producers, describe_transactions, end_txn, list_transactions,

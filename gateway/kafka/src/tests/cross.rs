@@ -17,9 +17,17 @@ fn joined(parts: &[Bytes]) -> Bytes {
 }
 
 /// Versions that kafka-protocol does not have. `golden` has their bytes.
-const ONLY_OURS: &[(Api, i16)] = &[(Api::ListOffsets, 11), (Api::OffsetCommit, 1), (Api::DescribeConfigs, 0)];
+const ONLY_OURS: &[(Api, i16)] = &[
+    (Api::ListOffsets, 11),
+    (Api::OffsetCommit, 1),
+    (Api::DescribeConfigs, 0),
+    (Api::ShareFetch, 2),
+    (Api::ShareAcknowledge, 2),
+    (Api::DescribeShareGroupOffsets, 1),
+];
 /// Fields of those versions.
-const ONLY_OUR_FIELDS: &[&str] = &["commit_timestamp", "is_default"];
+const ONLY_OUR_FIELDS: &[&str] =
+    &["commit_timestamp", "is_default", "share_acquire_mode", "is_renew_ack", "acquisition_lock_timeout_ms", "lag"];
 
 fn all() -> impl Iterator<Item = (Api, i16)> {
     let all = Api::ALL.iter().flat_map(|api| {

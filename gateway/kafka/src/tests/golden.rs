@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::api::{Request, Response};
 use crate::header::RequestHeader;
-use crate::messages::{api_versions, describe_configs, metadata};
+use crate::messages::{api_versions, describe_configs, describe_share_group_offsets, metadata, share_acknowledge};
 use crate::reader::{DecodeLimits, Reader};
 
 fn decode(bytes: &'static [u8]) -> (RequestHeader, Request) {
@@ -93,4 +93,33 @@ fn the_client_id_of_an_unsupported_version_is_read() {
     };
     assert_eq!(header(b"\0\0\0\x02\0\0\0\x01\0\x03old").client_id.as_deref(), Some("old"));
     assert_eq!(header(b"\0\0\0\x02\0\0\0\x01\0\x09old").client_id, None);
+}
+
+#[test]
+fn share_fetch_2_has_the_acquire_mode_and_the_renew_flag() {
+    let (_, request) = decode(
+        b"\0\x4e\0\x02\0\0\0\x04\0\x01c\0\x02g\x02m\0\0\0\x03\0\0\x01\xf4\0\0\0\x01\0\0\x10\0\0\0\0\x07\0\0\0\x05\x01\0\x01\x01\0",
+    );
+    let Request::ShareFetch(body) = request else { panic!("another API") };
+    assert_eq!((body.share_session_epoch, body.max_bytes, body.max_records, body.batch_size), (3, 4096, 7, 5));
+    assert_eq!((body.share_acquire_mode, body.is_renew_ack), (1, false));
+}
+
+#[test]
+fn share_acknowledge_2_has_the_renew_flag_and_the_lock_timeout() {
+    let (_, request) = decode(b"\0\x4f\0\x02\0\0\0\x04\0\x01c\0\x02g\x02m\0\0\0\x03\x01\x01\0");
+    let Request::ShareAcknowledge(body) = request else { panic!("another API") };
+    assert_eq!((body.share_session_epoch, body.is_renew_ack), (3, true));
+    let body = share_acknowledge::Response { acquisition_lock_timeout_ms: 30_000, ..Default::default() };
+    assert_eq!(&Response::ShareAcknowledge(body).encode(2, 5).concat()[9..], b"\0\0\0\0\0\0\0\0\0\x75\x30\x01\x01\0");
+}
+
+#[test]
+fn describe_share_group_offsets_1_has_the_lag_after_the_leader_epoch() {
+    use describe_share_group_offsets as api;
+    let partition = api::Partition { start_offset: 2, leader_epoch: 3, lag: 4, error_code: 5, ..Default::default() };
+    let topics = vec![api::Topic { partitions: vec![partition], ..Default::default() }];
+    let body = api::Response { throttle_time_ms: 0, groups: vec![api::Group { topics, ..Default::default() }] };
+    let bytes = Response::DescribeShareGroupOffsets(body).encode(1, 5).concat();
+    assert_eq!(&bytes[38..60], b"\0\0\0\0\0\0\0\x02\0\0\0\x03\0\0\0\0\0\0\0\x04\0\x05");
 }

@@ -27,6 +27,7 @@ use self::guest::GroupGuest;
 pub use self::metrics::GroupMetrics;
 use self::topic::TOPIC;
 pub(crate) use self::topic::catch_up;
+pub use self::topic::{is_shared, shared_topics};
 use crate::coordinators::host::{HostLimits, Hosts};
 use crate::gateway::Gateway;
 

@@ -1,11 +1,14 @@
 //! The internal topic that holds the state of groups.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use esker_gateway_core::groups::{Subscriber, Times, Topics};
 use esker_metadata_client::View;
+use esker_metadata_core::group_settings::queues::{SHARE_HEARTBEAT_INTERVAL, SHARE_SESSION_TIMEOUT};
+use esker_metadata_core::queues::SubscriptionKind;
 use esker_metadata_core::rights::{Caller, Operation, ResourceKind};
-use esker_metadata_core::{Answer, PartitionQuery, Query, State};
+use esker_metadata_core::{Answer, GroupSettings, PartitionQuery, Query, State, TopicRecord};
 use esker_types::{PartitionId, TopicId};
 use esker_wire::native::GROUP_TOPIC;
 
@@ -32,6 +35,17 @@ pub async fn catch_up(gateway: &Gateway) {
         }
     };
     let _ = tokio::time::timeout(CATCH_UP, caught_up).await;
+}
+
+/// Whether the share group has a subscription to the topic.
+pub fn is_shared(state: &State, group: &str, topic: TopicId) -> bool {
+    state.subscription(topic, group).is_some_and(|subscription| subscription.kind == SubscriptionKind::Share)
+}
+
+/// All such topics, deleted ones in their grace period included.
+pub fn shared_topics<'a>(state: &'a State, group: &'a str) -> impl Iterator<Item = &'a Arc<TopicRecord>> {
+    let topics = state.state_topics().filter_map(move |topic| state.data_topic(topic));
+    topics.filter(move |topic| is_shared(state, group, topic.id))
 }
 
 /// Topics as our copy of the metadata has them.
@@ -101,6 +115,24 @@ impl Topics for ViewTopics {
 
     fn protocols_mix(&self) -> bool {
         self.0.read(|state| state.cluster().is_some_and(|cluster| cluster.version >= MIXED_GROUPS_VERSION))
+    }
+
+    fn share_times(&self, group: &str) -> Times {
+        let own = self.0.read(|state| state.group(group).cloned());
+        let none = GroupSettings::NONE;
+        let settings = own.as_ref().map_or(&none, |group| &group.settings);
+        let duration = |name| Some(Duration::from_millis(settings.queue_number(SubscriptionKind::Share, name).into()));
+        Times {
+            session_timeout: duration(SHARE_SESSION_TIMEOUT),
+            heartbeat_interval: duration(SHARE_HEARTBEAT_INTERVAL),
+        }
+    }
+
+    fn shares(&self, group: &str, topic: Option<TopicId>) -> bool {
+        self.0.read(|state| match topic {
+            Some(topic) => is_shared(state, group, topic),
+            None => shared_topics(state, group).next().is_some(),
+        })
     }
 
     fn times(&self, group: &str) -> Times {

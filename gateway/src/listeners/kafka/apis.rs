@@ -5,6 +5,7 @@ use esker_kafka::{Api, Request, Response, api_versions, code};
 use super::connection::Counted;
 use super::fetch::Fetcher;
 use super::session::{Call, Session};
+use super::share::{self, ShareSessions};
 use super::{
     alter_configs, cluster, configs, epochs, fetch, groups, log_dirs, login, metadata, near, offsets, partitions,
     producers, quorum, quotas, rights, topics, transactions, users,
@@ -72,19 +73,31 @@ const TRANSACTIONS: &[Api] = &[
     Api::ListTransactions,
     Api::WriteTxnMarkers,
 ];
+/// Share groups. A cluster that is not finalized advertises them too, and rejects their use with an explanation.
+const SHARES: &[Api] = &[
+    Api::ShareGroupHeartbeat,
+    Api::ShareGroupDescribe,
+    Api::ShareFetch,
+    Api::ShareAcknowledge,
+    Api::DescribeShareGroupOffsets,
+    Api::AlterShareGroupOffsets,
+    Api::DeleteShareGroupOffsets,
+];
+/// Level 2 includes dead-letter topics.
+const SHARE_FEATURE: (&str, i16) = ("share.version", 2);
 /// Clients of newer versions look for this before they use the newer protocol of transactions.
 const TRANSACTION_FEATURE: (&str, i16) = ("transaction.version", 2);
-/// Management tools derive the broker's version from this. Level 25 is Kafka 4.0, the last release without share groups.
+/// Management tools derive the broker's version from this. Level 25 is Kafka 4.0.
 const METADATA_FEATURE: (&str, i16) = ("metadata.version", 25);
 
 pub fn serves(api: Api, transactions: bool) -> bool {
-    SERVED.contains(&api) || (transactions && TRANSACTIONS.contains(&api))
+    SERVED.contains(&api) || SHARES.contains(&api) || (transactions && TRANSACTIONS.contains(&api))
 }
 
 /// Answers a request that is neither Produce nor refused by [`serves`]. The room belongs to the answer until it is sent.
 pub async fn answer(
     session: &Session,
-    fetcher: &mut Fetcher,
+    (fetcher, shares): (&mut Fetcher, &mut ShareSessions),
     call: &Call,
     request: Request,
 ) -> (Response, Option<Counted>) {
@@ -98,6 +111,10 @@ pub async fn answer(
             }
             let (response, room) = fetch::answer(session, call, fetcher, r).await;
             return (Response::Fetch(response), room);
+        }
+        // Boxed, so that other connections do not pay for its size.
+        request if SHARES.contains(&request.api()) => {
+            return Box::pin(share::answer(session, shares, call, request)).await;
         }
         Request::ApiVersions(r) => Response::ApiVersions(versions(session.gateway(), &r, call.version)),
         Request::ListOffsets(r) => Response::ListOffsets(offsets::answer(session, call, r).await),
@@ -168,7 +185,9 @@ pub fn unknown_version(gateway: &Gateway) -> api_versions::Response {
 
 fn advertised(gateway: &Gateway) -> api_versions::Response {
     let transactions = Transactions::are_served(gateway);
-    let features = || std::iter::once(METADATA_FEATURE).chain(transactions.then_some(TRANSACTION_FEATURE));
+    let shares = crate::admin::share::is_enabled(gateway).then_some(SHARE_FEATURE);
+    let features =
+        || std::iter::once(METADATA_FEATURE).chain(shares).chain(transactions.then_some(TRANSACTION_FEATURE));
     let supported = features().map(|(name, level)| api_versions::SupportedFeature {
         name: name.to_owned(),
         min_version: if name == METADATA_FEATURE.0 { level } else { 0 },

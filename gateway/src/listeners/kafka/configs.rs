@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use esker_kafka::{bounded, code, describe_configs, list_config_resources};
 use esker_metadata_core::GroupSettings;
 use esker_metadata_core::group_settings::{HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
+use esker_metadata_core::queues::SubscriptionKind;
 use esker_metadata_core::settings::{SettingValue, Source};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Interval};
@@ -152,17 +153,28 @@ pub(super) fn group_settings(session: &Session, name: &str) -> Result<Vec<Shown>
     let own = session.gateway().cluster.view.read(|state| state.group(name).map(|group| group.settings.clone()));
     let own = own.unwrap_or(GroupSettings::NONE);
     let config = &session.gateway().config.groups;
-    let shown = |name, own: Option<u32>, default: Interval| {
-        let builtin = Shown::plain(name, default.0.as_millis().to_string(), SOURCE_DEFAULT);
+    let shown = |name, own: Option<String>, default: String| {
+        let builtin = Shown::plain(name, default, SOURCE_DEFAULT);
         let Some(own) = own else { return builtin };
-        let mut shown = Shown::plain(name, own.to_string(), SOURCE_GROUP);
+        let mut shown = Shown::plain(name, own, SOURCE_GROUP);
         shown.synonyms.extend(builtin.synonyms);
         shown
     };
-    Ok(vec![
-        shown(HEARTBEAT_INTERVAL, own.consumer_heartbeat_interval_ms, config.consumer_heartbeat_interval),
-        shown(SESSION_TIMEOUT, own.consumer_session_timeout_ms, config.consumer_session_timeout),
-    ])
+    let time = |name, own: Option<u32>, default: Interval| {
+        shown(name, own.map(|ms| ms.to_string()), default.0.as_millis().to_string())
+    };
+    let times = [
+        time(HEARTBEAT_INTERVAL, own.consumer_heartbeat_interval_ms, config.consumer_heartbeat_interval),
+        time(SESSION_TIMEOUT, own.consumer_session_timeout_ms, config.consumer_session_timeout),
+    ];
+    // The defaults of a native subscription differ.
+    let kind =
+        session.gateway().cluster.view.read(|state| {
+            state.state_topics().find_map(|topic| Some(topic.follows.as_ref()?.subscription(name)?.kind))
+        });
+    let queues = own.queue_settings(kind.unwrap_or(SubscriptionKind::Share));
+    let queues = queues.map(|setting| shown(setting.name, setting.own.map(str::to_owned), setting.default.to_owned()));
+    Ok(times.into_iter().chain(queues).collect())
 }
 
 /// Resources with settings of their own. Version 0 asked for clients' metrics alone, which there are none of.

@@ -22,6 +22,7 @@ use super::login;
 use super::produce;
 use super::send::Outbox;
 use super::session::{Call, Session};
+use super::share::ShareSessions;
 use super::spread::{SPREAD_MAX, spread};
 use crate::coordinators::transactions::Transactions;
 use crate::security::quotas::timed;
@@ -257,6 +258,7 @@ fn decode(bytes: Bytes, transactions: bool) -> Result<Decoded, Fault> {
 async fn answer_requests<W: AsyncWrite + Unpin>(session: &Session, mut inbox: mpsc::Receiver<Owed>, stream: W) {
     let mut outbox = Outbox::new(stream, session.gateway().config.kafka.write_timeout.0);
     let mut fetcher = Fetcher::new(session);
+    let mut shares = ShareSessions::default();
     while let Some(Owed { correlation_id, call, work, _room, _admission }) =
         outbox.flush_before(inbox.recv()).await.flatten()
     {
@@ -275,7 +277,7 @@ async fn answer_requests<W: AsyncWrite + Unpin>(session: &Session, mut inbox: mp
                 }
             }
             Work::Request(request) => {
-                let answering = apis::answer(session, &mut fetcher, &call, request);
+                let answering = apis::answer(session, (&mut fetcher, &mut shares), &call, request);
                 let (mut response, room) = charged(session, &call, answering).await;
                 if let Response::Fetch(fetched) = &mut response {
                     let partitions = fetched.responses.iter().flat_map(|topic| &topic.partitions);

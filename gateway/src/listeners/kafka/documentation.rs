@@ -57,13 +57,18 @@ const ALL: &[(&str, Type, &str)] = &[
     ("consumer.session.timeout.ms", Int, "A member that sends no heartbeat for this long is removed from the group."),
     ("default.replication.factor", Int, BIRTH),
     ("delete.retention.ms", Long, TOMBSTONES),
+    ("errors.deadletterqueue.copy.record.enable", Boolean, "If true, a dead letter holds the record's key and value."),
     ("errors.deadletterqueue.group.enable", Boolean, "If true, subscriptions can write dead letters to this topic."),
+    ("errors.deadletterqueue.topic.name", Text, "Topic for records that were rejected or reached the delivery limit."),
     ("esker.ack.quorum", Int, "Number of bookies that must fsync a record before it is acknowledged."),
     ("esker.check.topic", Text, "Topic to which a timer topic copies prepared records that are still undecided."),
     ("esker.deletion.protection", Boolean, "If true, requests to delete the topic are rejected."),
+    ("esker.filter", Text, "Condition on headers. Records that do not match are acknowledged without a delivery."),
     ("esker.forward.delays.ms", List, "Delay before each retry through this timer topic. Then comes a dead letter."),
     ("esker.forward.to", Text, "Makes this a timer topic: each record is forwarded to the named topic when it is due."),
+    ("esker.mode", Text, "Ordering of deliveries: shared (none), key, failover or exclusive."),
     ("esker.offload", Boolean, "Whether closed segments are offloaded to the bucket, if the cluster has one."),
+    ("esker.retry.backoff.ms", Int, "Delay before the first redelivery. It doubles with each one, up to 1 hour."),
     (
         "esker.topic.undelete.ms",
         Long,
@@ -125,6 +130,16 @@ const ALL: &[(&str, Type, &str)] = &[
     ("segment.index.bytes", Int, NO_FILES),
     ("segment.jitter.ms", Long, "Ignored. Segment ages are already randomized by up to 10%."),
     ("segment.ms", Long, ROLL),
+    ("share.assignment.interval.ms", Int, "Ignored. A change is assigned at each member's next heartbeat."),
+    ("share.assignor.offload.enable", Boolean, "Ignored. The coordinator computes assignments itself."),
+    ("share.auto.offset.reset", Text, "Where a share group starts in a topic: latest, earliest or by_duration:PT1H."),
+    ("share.delivery.count.limit", Int, "Maximum number of deliveries of one record."),
+    ("share.heartbeat.interval.ms", Int, "How often the members of a share group send a heartbeat."),
+    ("share.isolation.level", Text, "read_committed delivers only records of committed transactions."),
+    ("share.partition.max.record.locks", Int, "Maximum number of records in flight in one partition."),
+    ("share.record.lock.duration.ms", Int, "A record that is not acknowledged in this time is delivered again."),
+    ("share.renew.acknowledge.enable", Boolean, "If true, a consumer can renew the lock of a record."),
+    ("share.session.timeout.ms", Int, "A member that sends no heartbeat for this long leaves the share group."),
     ("socket.request.max.bytes", Int, FILE),
     ("transaction.max.timeout.ms", Int, FILE),
     ("unclean.leader.election.enable", Boolean, NO_LOSS),
@@ -160,7 +175,9 @@ mod tests {
         let all = topics.chain(broker_settings::describe(None, None, quorum)).map(|shown| (shown.name, shown.value));
         let fixed = super::super::broker_configs::STATIC.iter().map(|(name, _)| (*name, String::new()));
         let groups = [HEARTBEAT_INTERVAL, SESSION_TIMEOUT].map(|name| (name, "1".to_owned()));
-        for (name, value) in all.chain(groups) {
+        let none = esker_metadata_core::GroupSettings::NONE;
+        let queues = none.queue_settings(Default::default()).map(|setting| (setting.name, setting.default.to_owned()));
+        for (name, value) in all.chain(groups).chain(queues) {
             let (kind, text) = of(name);
             assert!(!text.is_empty(), "{name} has no description");
             let fits = match kind {

@@ -282,7 +282,7 @@ fn wanted_live(asked: &[Asked], replays: &Replays) -> usize {
 }
 
 /// Room for record bytes, less than wanted when it is short. Never waited for: whoever holds it may be slow to read.
-fn take_room(session: &Session, (any, wanted): (bool, usize)) -> Option<Counted> {
+pub(super) fn take_room(session: &Session, (any, wanted): (bool, usize)) -> Option<Counted> {
     if !any {
         return None;
     }

@@ -39,6 +39,7 @@ mod quotas;
 mod rights;
 mod send;
 mod session;
+mod share;
 mod spread;
 mod topics;
 mod transactions;

@@ -23,6 +23,13 @@ pub fn spread(request: &Request) -> usize {
         Request::DescribeLogDirs(r) => sum(r.topics.iter().flatten().map(|t| (&t.topic, t.partitions.len()))),
         Request::ElectLeaders(r) => sum(r.topic_partitions.iter().flatten().map(|t| (&t.topic, t.partitions.len()))),
         Request::AlterPartitionReassignments(r) => sum(r.topics.iter().map(|t| (&t.name, t.partitions.len()))),
+        Request::ShareFetch(r) => 2 * PARTITION * r.topics.iter().map(|t| t.partitions.len()).sum::<usize>(),
+        Request::ShareAcknowledge(r) => 2 * PARTITION * r.topics.iter().map(|t| t.partitions.len()).sum::<usize>(),
+        Request::AlterShareGroupOffsets(r) => sum(r.topics.iter().map(|t| (&t.topic_name, t.partitions.len()))),
+        Request::DescribeShareGroupOffsets(r) => {
+            let topics = r.groups.iter().filter_map(|group| group.topics.as_ref()).flatten();
+            sum(topics.map(|t| (&t.topic_name, t.partitions.len())))
+        }
         // The others keep no name for longer than one partition's turn.
         _ => 0,
     }

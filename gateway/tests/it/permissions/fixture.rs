@@ -17,6 +17,7 @@ use super::{KINDS, Permission, kafka_groups};
 use crate::consumers::eventually;
 use crate::hostile::Raw;
 use crate::kafka_client::{Kafka, batch, produce_of};
+use crate::kafka_share_client as share;
 use crate::world::{World, within};
 
 pub const GATEWAY: &str = "gateway-1";
@@ -35,6 +36,9 @@ pub enum Setup {
     ClassicMember,
     /// The member is assigned the topic by a pattern.
     ConsumerMember,
+    /// The group is a share group with a start offset in the topic, and no members.
+    ShareOffsets,
+    ShareMember,
     /// The transactional id has a producer, whose open transaction includes the topic and the group.
     Transaction,
 }
@@ -152,6 +156,8 @@ impl Cluster {
                 let Response::ConsumerGroupHeartbeat(joined) = response else { panic!("ConsumerGroupHeartbeat") };
                 (f.member, f.generation) = (joined.member_id.expect("an id"), joined.member_epoch);
             }
+            Setup::ShareOffsets => _ = self.must(0, share::reset(&f.group(), &f.topic(), 0, 0)).await,
+            Setup::ShareMember => _ = self.must(1, share::heartbeat(&f.group(), "member", 0, &f.topic())).await,
             Setup::Transaction => {
                 let Response::InitProducerId(id) = self.must(4, kafka_groups::init(&f)).await else {
                     panic!("InitProducerId")

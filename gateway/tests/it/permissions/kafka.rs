@@ -50,10 +50,15 @@ impl Protocol for KafkaApi {
     }
 }
 
-/// Retries as a client does.
+/// Retries as a client does. ShareAcknowledge gets a new session for each attempt.
 pub async fn ask(kafka: &mut Kafka, version: i16, request: &Request) -> Response {
     within(async {
         loop {
+            if let Request::ShareAcknowledge(acks) = request {
+                let (group_id, member_id) = (acks.group_id.clone(), acks.member_id.clone());
+                let open = new!(share_fetch::Request; group_id: group_id, member_id: member_id);
+                kafka.ask(1, Request::ShareFetch(open)).await;
+            }
             let response = kafka.ask(version, request.clone()).await;
             if !error_of(&response).is_some_and(|code| RETRIABLE.contains(&code)) {
                 return response;

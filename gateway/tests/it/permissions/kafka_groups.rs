@@ -5,6 +5,7 @@ use esker_kafka::*;
 use super::fixture::{Fixture, Setup};
 use super::kafka::{Versioned, describe_configs, replace_configs, set_config};
 use super::{Row, row};
+use crate::kafka_share_client as share;
 
 const GROUP: i8 = 32;
 
@@ -69,7 +70,7 @@ fn describe_transaction(f: &Fixture) -> Versioned {
 }
 
 pub fn rows() -> Vec<Row<Versioned>> {
-    use Setup::{ClassicMember, ConsumerMember, Nothing, Offsets, Topic, Transaction};
+    use Setup::{ClassicMember, ConsumerMember, Nothing, Offsets, ShareMember, ShareOffsets, Topic, Transaction};
     vec![
         row("Describe:Group", Nothing, |f| find(0, f.group())),
         row("Read:Group", Nothing, |f| (3, join(f))),
@@ -106,6 +107,25 @@ pub fn rows() -> Vec<Row<Versioned>> {
         row("Describe:Group|Describe:Cluster", Offsets, |_| (4, Request::ListGroups(Default::default())))
             .shows(Fixture::group),
         row("Delete:Group", Offsets, |f| {
+            (2, Request::DeleteGroups(delete_groups::Request { groups_names: vec![f.group()] }))
+        }),
+        row("Read:Group Describe:Topic", Topic, |f| (1, share::heartbeat(&f.group(), "member", 0, &f.topic()))),
+        row("Describe:Group Describe:Topic", ShareMember, |f| {
+            (1, Request::ShareGroupDescribe(new!(share_group_describe::Request; group_ids: vec![f.group()])))
+        }),
+        row("Read:Group Read:Topic", ShareOffsets, |f| {
+            (2, Request::ShareFetch(share::fetch(&f.group(), "member", 0, share::listed(f.topic_id, 0, &[]))))
+        }),
+        row("Read:Group Read:Topic", ShareOffsets, |f| {
+            let request = share::acknowledge(&f.group(), "member", 1, share::listed(f.topic_id, 0, &[]));
+            (2, Request::ShareAcknowledge(request))
+        }),
+        row("Describe:Group Describe:Topic", ShareOffsets, |f| (1, share::offsets(&f.group(), Some(&f.topic())))),
+        row("Describe:Group Describe:Topic", ShareOffsets, |f| (1, share::offsets(&f.group(), None)))
+            .shows(Fixture::topic),
+        row("Read:Group Read:Topic", Topic, |f| (0, share::reset(&f.group(), &f.topic(), 0, 0))),
+        row("Delete:Group Read:Topic", ShareOffsets, |f| (0, share::delete_offsets(&f.group(), &f.topic()))),
+        row("Delete:Group", ShareOffsets, |f| {
             (2, Request::DeleteGroups(delete_groups::Request { groups_names: vec![f.group()] }))
         }),
         row("DescribeConfigs:Group", Nothing, |f| describe_configs(GROUP, f.group())),

@@ -13,7 +13,7 @@ macro_rules! new {
 
 mod console;
 mod fixture;
-mod kafka;
+pub mod kafka;
 mod kafka_groups;
 mod kafka_topics;
 mod native;
