@@ -32,6 +32,7 @@ pub mod quotas;
 pub mod recovery_point;
 pub mod segments;
 pub mod share;
+pub mod subscriptions;
 pub mod topics;
 pub mod trash;
 pub mod usage;

@@ -6,6 +6,7 @@ mod mirrors;
 mod parts;
 mod restored;
 mod stop;
+mod subscriptions;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -151,6 +152,7 @@ impl Server {
         let group_metrics = GroupMetrics::register(registry);
         let transaction_metrics = Transactions::metrics(registry);
         let queue_metrics = QueueMetrics::register(registry);
+        let monitor = subscriptions::Monitor::register(registry);
         let parts = Parts::assemble(config, &network, store, view, (bucket, replay_threads), registry, &cancel);
         memory::register(&parts.gateway, registry);
         let request = keeper::request(
@@ -197,6 +199,7 @@ impl Server {
         server.tasks.spawn(groups.clone().run());
         server.tasks.spawn(groups.clone().follow_lag());
         server.tasks.spawn(queues.clone().run());
+        server.tasks.spawn(monitor.run(server.gateway.clone(), queues.clone(), server.cancel.clone()));
         if let Some(bucket) = server.gateway.storage.bucket.clone() {
             server.tasks.spawn(queues.clone().back_up(bucket.clone()));
             server.tasks.spawn(points.run(bucket.clone(), server.cancel.child_token()));

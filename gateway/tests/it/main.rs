@@ -49,6 +49,7 @@ mod native_tenants;
 mod objects;
 mod permissions;
 mod produce;
+mod subscriptions;
 mod tenant_isolation;
 mod tokens;
 mod transactions;

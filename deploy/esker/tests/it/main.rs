@@ -13,6 +13,7 @@ mod expiry;
 mod nodes;
 mod object;
 mod objects;
+mod queues;
 mod quorum;
 mod recover;
 mod recovery_point;

@@ -16,7 +16,7 @@ use super::connection::Client;
 use super::frames::{FrameReader, FrameWriter, StreamError};
 use crate::admin::{
     Caller, about, bill, bucket, cluster, declare_lost, force_close, locate, metadata, moves, nodes, partitions,
-    quorum, segments, trash, usage,
+    quorum, segments, subscriptions, trash, usage,
 };
 
 /// Answers one after the other, until the client is done.
@@ -100,6 +100,14 @@ async fn answer(caller: Caller<'_>, client_id: &str, frame: &Frame) -> Option<Fr
         opcode::client::CALL_DESCRIBE_GROUP => call!(groups::describe),
         opcode::client::CALL_DELETE_GROUP => call!(groups::delete),
         opcode::client::CALL_RESET_OFFSETS => call!(groups::reset_offsets),
+        opcode::client::CALL_CREATE_SUBSCRIPTION => call!(subscriptions::create),
+        opcode::client::CALL_LIST_SUBSCRIPTIONS => call!(subscriptions::list),
+        opcode::client::CALL_DESCRIBE_SUBSCRIPTION => call!(subscriptions::describe),
+        opcode::client::CALL_ALTER_SUBSCRIPTION => call!(subscriptions::alter),
+        opcode::client::CALL_DELETE_SUBSCRIPTION => call!(subscriptions::delete),
+        opcode::client::CALL_SUBSCRIPTION_STATUS => call!(subscriptions::status),
+        opcode::client::CALL_SKIP_RECORDS => call!(subscriptions::skip),
+        opcode::client::CALL_REDRIVE_RECORDS => call!(subscriptions::redrive),
         opcode::client::CALL_GROUP_BEAT => call!(members::beat),
         opcode::client::CALL_COMMIT_OFFSETS => call!(members::commit),
         opcode::client::CALL_INIT_TRANSACTIONS => call!(transactions::init),

@@ -227,6 +227,7 @@ async fn stream(client: Arc<Client>, send: quinn::SendStream, recv: quinn::RecvS
                 super::mirror::serve(&client, frame, &mut reader, writer).await
             }
             opcode::client::READ_OPEN => read::serve(&client, frame, writer).await,
+            opcode::client::SUBSCRIBE_OPEN => super::subscribe::serve(&client, frame, &mut reader, writer).await,
             _ => calls::serve(&client, frame, &mut reader, &mut writer).await,
         },
         Ok(None) => Ok(()),

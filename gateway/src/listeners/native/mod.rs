@@ -12,6 +12,7 @@ mod login;
 mod mirror;
 mod produce;
 mod read;
+mod subscribe;
 mod welcome;
 
 pub use clients::{ClientCertificates, follow_cluster_ca};

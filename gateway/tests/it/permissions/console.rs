@@ -132,6 +132,11 @@ fn pages() -> Vec<Row<Http>> {
         row("Describe:Group Describe:Topic", Offsets, |f| get(f, "/group", "?name={group}")).shows(Fixture::topic),
         // Without Describe on the topic the group has no visible offsets, so there is nothing to preview.
         row("Describe:Group", Offsets, |f| get(f, "/group/reset", "?name={group}&to=latest")).fails_with(409),
+        row("Describe:Group Describe:Topic", Setup::Subscription, |f| get(f, "/subscriptions", ""))
+            .shows(Fixture::group),
+        row("Describe:Group Describe:Topic", Setup::Subscription, |f| {
+            get(f, "/subscription", &format!("?topic={}&name={{group}}", f.topic()))
+        }),
         row("Read:Group Read:Topic", Offsets, |f| {
             post(f, "/group/reset", format!("name={}&plan={}+0+1", f.group(), f.topic()))
         }),

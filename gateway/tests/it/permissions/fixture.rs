@@ -31,6 +31,8 @@ pub enum Setup {
     Deleted,
     /// The topic is a mirror, in state `Following`.
     Mirror,
+    /// The topic has a subscription with the name of the group.
+    Subscription,
     /// The group has a committed offset and no members.
     Offsets,
     ClassicMember,
@@ -142,6 +144,13 @@ impl Cluster {
                 self.world.store.apply(vec![SetMirror { changes: vec![change], validate_only: false }.into()]);
                 let (admin, topic) = (self.world.client(&[GATEWAY]).await.admin(), f.topic());
                 eventually(async || admin.describe_mirror(&topic, 0).await.is_ok_and(|leader| leader.state != 0)).await;
+            }
+            Setup::Subscription => {
+                let admin = self.world.client(&[GATEWAY]).await.admin();
+                admin
+                    .create_subscription(&f.topic(), &f.group(), esker_client::Start::Latest, &[])
+                    .await
+                    .expect("created");
             }
             Setup::Offsets => _ = self.must(8, kafka_groups::commit(&f)).await,
             Setup::ClassicMember => {

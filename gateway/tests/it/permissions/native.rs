@@ -6,6 +6,7 @@ use esker_metadata_core::rights::ResourceKind;
 use esker_types::error::{ErrorClass, ErrorInfo};
 use esker_types::points::PointRequest;
 use esker_types::{ErrorCode, Frame, opcode::client as op};
+use esker_wire::message;
 use esker_wire::native::*;
 
 use super::fixture::{Cluster, Fixture, GATEWAY, Setup};
@@ -60,7 +61,11 @@ fn opcodes() -> impl Iterator<Item = (&'static str, u16)> {
 async fn every_native_call_needs_exactly_the_acls_of_its_kafka_counterpart() {
     // These are frames within a stream that its first frame has authorized.
     let served = opcodes().filter(|(_, opcode)| ![op::PRODUCE, op::MIRROR_APPEND, op::READ_BATCHES].contains(opcode));
-    let rows = [topic_rows(), mirror_rows(), group_rows(), cluster_rows()].into_iter().flatten().collect();
+    let served = served.filter(|(name, opcode)| !name.starts_with("SUBSCRIBE_") || *opcode == op::SUBSCRIBE_OPEN);
+    let rows = [topic_rows(), mirror_rows(), subscription_rows(), group_rows(), cluster_rows()]
+        .into_iter()
+        .flatten()
+        .collect();
     check::<NativeApi>(&mut Cluster::start().await, rows, served.map(|(name, _)| name.to_owned()).collect()).await;
 }
 
@@ -165,6 +170,50 @@ fn mirror_rows() -> Vec<Row<Frame>> {
             (copy.group, copy.offsets) = (f.group(), vec![MirrorOffset::new(f.topic(), 0, 1, "")]);
             call(op::CALL_MIRROR_OFFSETS, copy)
         }),
+    ]
+}
+
+fn create_subscription(f: &Fixture, settings: Vec<KeyValue>) -> Frame {
+    let start = Some(Position::Earliest(true));
+    call(
+        op::CALL_CREATE_SUBSCRIPTION,
+        message!(CreateSubscription { topic: f.topic(), name: f.group(), settings: settings, start: start }),
+    )
+}
+
+fn subscription(opcode: u16, f: &Fixture) -> Frame {
+    call(opcode, SubscriptionName::new(&f.topic(), &f.group()))
+}
+
+fn first_record(opcode: u16, f: &Fixture) -> Frame {
+    call(opcode, message!(SubscriptionRecords { topic: f.topic(), name: f.group(), offsets: vec![0] }))
+}
+
+fn subscription_rows() -> Vec<Row<Frame>> {
+    use Setup::{Subscription, Topic};
+    vec![
+        row("Read:Group Read:Topic", Subscription, |f| {
+            let open = message!(SubscribeOpen { topic: f.topic(), subscription: f.group(), member: "m".to_owned() });
+            call(op::SUBSCRIBE_OPEN, open)
+        }),
+        row("Alter:Topic Read:Group", Topic, |f| create_subscription(f, Vec::new())),
+        row("Alter:Topic Read:Group AlterConfigs:Group", Topic, |f| {
+            create_subscription(f, vec![KeyValue::new("esker.mode", "key")])
+        }),
+        row("Describe:Topic Describe:Group", Subscription, |_| {
+            call(op::CALL_LIST_SUBSCRIPTIONS, ListSubscriptions::default())
+        })
+        .shows(Fixture::group),
+        row("Describe:Topic Describe:Group", Subscription, |f| subscription(op::CALL_DESCRIBE_SUBSCRIPTION, f)),
+        row("Describe:Topic Describe:Group DescribeConfigs:Group", Subscription, |f| {
+            subscription(op::CALL_DESCRIBE_SUBSCRIPTION, f)
+        })
+        .shows(|_| "esker.mode".to_owned()),
+        row("Describe:Topic Describe:Group", Subscription, |f| subscription(op::CALL_SUBSCRIPTION_STATUS, f)),
+        row("Describe:Topic AlterConfigs:Group", Subscription, |f| subscription(op::CALL_ALTER_SUBSCRIPTION, f)),
+        row("Read:Topic Delete:Group", Subscription, |f| subscription(op::CALL_DELETE_SUBSCRIPTION, f)),
+        row("Read:Topic Read:Group", Subscription, |f| first_record(op::CALL_SKIP_RECORDS, f)),
+        row("Read:Topic Read:Group", Subscription, |f| first_record(op::CALL_REDRIVE_RECORDS, f)),
     ]
 }
 

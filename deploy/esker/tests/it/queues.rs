@@ -1,0 +1,75 @@
+//! Subscriptions and delayed delivery on real processes: the command line, and the benchmarks' checks at a small size.
+
+use std::time::Duration;
+
+use esker_bench::cluster::Spec;
+use esker_bench::queue::{Figure, Rig, delay, faults, keys};
+use esker_bench::wait::until;
+
+use crate::recover::documents;
+use crate::support::{ESKER, Standalone, refused};
+
+#[track_caller]
+fn check(figures: anyhow::Result<Vec<Figure>>) {
+    let figures = figures.expect("the run ends");
+    assert!(!figures.iter().any(Figure::is_violation), "{figures:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn acks_key_order_and_timers_survive_moves_and_a_killed_leader() {
+    let folder = tempfile::tempdir().expect("temporary directory");
+    let data = folder.path().to_owned();
+    // A session that expires on a busy machine is a crash, after which records can come twice.
+    let settings = vec!["metadata.session-ttl=15s".to_owned()];
+    let spec = Spec { metadata: 1, bookies: 3, gateways: 2, data, esker: ESKER.into(), settings };
+    let mut rig = Rig::start(spec).await.expect("a cluster");
+    check(faults::moves(&rig, 3).await);
+    check(keys::run(&rig, 200, 3, Duration::from_millis(400)).await);
+    check(faults::crash(&mut rig, 500).await);
+    check(delay::burst(&mut rig, 500, Duration::from_millis(300)).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_cli_manages_a_subscription_through_a_crash_and_an_undelete() {
+    let mut broker = Standalone::start(&["--set", "gateway.groups.lag-max.billing=1s"]).await;
+    let run = |broker: &Standalone, line: &str| broker.run(&line.split(' ').collect::<Vec<_>>());
+    let ok = |broker: &Standalone, line: &str| {
+        String::from_utf8(broker.ok(&line.split(' ').collect::<Vec<_>>())).expect("text")
+    };
+    let input = broker.folder.path().join("input");
+    std::fs::write(&input, "a\nb\nc\nd\n").expect("written");
+    ok(&broker, "topic create orders");
+    ok(&broker, &format!("produce orders --header tag=eu --file {}", input.display()));
+    refused(run(&broker, "consume orders --subscription billing"), 1, &["esker subscription create"]);
+    refused(run(&broker, "subscription create orders"), 2, &["TOPIC/SUBSCRIPTION"]);
+    refused(run(&broker, "subscription create orders/billing --from offset:3"), 1, &["earliest, latest or a time"]);
+    refused(run(&broker, "subscription create orders/billing --config esker.mode=any"), 1, &["esker.mode", "failover"]);
+    ok(&broker, "subscription create orders/billing --from earliest --mode failover --filter tag=eu");
+    refused(run(&broker, "subscription create orders/billing"), 1, &["already exists"]);
+
+    assert_eq!(ok(&broker, "consume orders --subscription billing --max 1"), "a\n");
+    assert_eq!(ok(&broker, "consume orders --subscription billing --max 1 --reject invalid"), "b\n");
+    until("the dead letter is written", || {
+        documents(ok(&broker, "subscription list --json").into_bytes())[0]["backlog"] == 2
+    });
+    let why = ok(&broker, "subscription why-stuck orders/billing");
+    assert!(why.starts_with("orders/0: no-consumer: ") && why.contains("oldest unacked: offset 2"), "{why}");
+    until("the condition", || run(&broker, "cluster check").stdout.starts_with(b"subscription-stuck"));
+    assert!(broker.metric("esker_subscription_oldest_unacked_seconds") >= Some(1.0));
+
+    ok(&broker, "topic delete orders");
+    broker.kill().await;
+    broker.restart().await;
+    assert_eq!(ok(&broker, "subscription list --json"), "");
+    ok(&broker, "topic undelete orders");
+    ok(&broker, "subscription skip orders/billing --partition 0 --offset 2");
+    assert_eq!(ok(&broker, "subscription redrive orders/billing"), "1 redriven, 0 republished\n");
+    let rest = ok(&broker, "consume orders --subscription billing --to-end");
+    assert!(["b\nd\n", "d\nb\n"].contains(&rest.as_str()), "{rest}");
+    assert_eq!(ok(&broker, "subscription why-stuck orders/billing"), "not stuck: all records are acknowledged\n");
+    ok(&broker, "subscription alter orders/billing --reset esker.mode");
+    let described = documents(ok(&broker, "subscription describe orders/billing --json").into_bytes());
+    assert_eq!((&described[0]["mode"], &described[0]["configs"]["esker.filter"]), (&"shared".into(), &"tag=eu".into()));
+    ok(&broker, "subscription delete orders/billing");
+    refused(run(&broker, "subscription describe orders/billing"), 1, &["no subscription"]);
+}
