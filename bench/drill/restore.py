@@ -8,6 +8,7 @@ from cluster import Cluster
 from drill import Drill, wait
 from load import Load
 from store import Store
+from worker import Worker
 
 # Seconds: the bound on the age of the oldest acknowledged record that is not in the bucket.
 RECOVERY_POINT = 15
@@ -24,11 +25,15 @@ def run(drill: Drill) -> None:
     # Debits reach the bucket earlier than their credits.
     load.create_topics({"debit": ["segment.ms=1000"]})
     applications.prepare(production)
+    worker = Worker(drill, production)
     load.start()
     drill.step("start Connect and Streams")
     applications.start(production)
     applications.create_connector()
     wait("Streams to count", lambda: applications.output(production)[1], interval=2)
+    # The orders from now on are a backlog that the restored subscription must deliver.
+    worker.wait_for_orders()
+    worker.stop()
     time.sleep(RECOVERY_POINT + drill.random.uniform(0, 5))
 
     drill.step("lose every node and every disk")
@@ -53,6 +58,7 @@ def run(drill: Drill) -> None:
     survived.stop()
     drill.none("offsets reused after the restore", audit.reused(list({*load.acks, *survived.acks})))
     audit.check_nothing_lost(drill, "after new writes", survived)
+    worker.check("after new writes", survived)
 
 
 def check_restored(restored: Cluster, load: Load, lost_at: float) -> Load:

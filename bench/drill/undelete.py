@@ -10,6 +10,7 @@ from confluent_kafka.admin import AdminClient
 from drill import TIMEOUT, Drill, Failed, wait
 from load import Ack, Load
 from store import Store
+from worker import Worker
 
 # `orders` has the groups' offsets, and `credit` has one half of each transfer.
 DELETED = ["orders", "credit"]
@@ -27,7 +28,9 @@ def run(drill: Drill) -> None:
     load.create_topics({"orders": ["segment.ms=2000", "local.retention.ms=1"]})
     cluster.allow("delete", *(f"topic:{topic}" for topic in DELETED))
     cluster.allow("write", "transaction:manual-*")
+    worker = Worker(drill, cluster)
     load.start()
+    worker.wait_for_orders()
     wait("a segment in the bucket", lambda: '"tier":"object"' in cluster.esker("segment", "list", "orders", "--json"), interval=1)
 
     written: list[Ack] = []
@@ -57,6 +60,7 @@ def run(drill: Drill) -> None:
     load.start()
     load.stop()
     audit.check_nothing_lost(drill, "after new writes", load)
+    worker.check("after new writes", load)
     drill.none("conditions", cluster.conditions())
 
 

@@ -7,6 +7,7 @@ from cluster import Cluster
 from drill import Drill, Failed, eventually
 from load import Load
 from store import Store
+from worker import Worker
 
 WRITABLE_WITHIN = 10
 # Long enough for leaders to move their open segments off the stopped bookie.
@@ -18,11 +19,14 @@ def run(drill: Drill) -> None:
     cluster.bootstrap()
     load = Load(cluster)
     load.create_topics()
+    worker = Worker(drill, cluster)
     load.start()
     for zone in "abc":
         restart_bookie(drill, cluster, zone)
         lose_zone(drill, cluster, load, zone)
+        worker.wait_for_orders()
     load.stop()
+    worker.check("all zones back", load)
     audit.check_nothing_lost(drill, "all zones back", load)
 
 

@@ -1,0 +1,36 @@
+"""A consumer of the subscription `orders/shipping`, which must receive every order at least once."""
+
+import json
+import subprocess
+
+from cluster import Cluster
+from drill import TIMEOUT, Drill, wait
+from load import Load
+
+CONSUME = ["consume", "orders", "--subscription", "shipping", "--format", "json"]
+
+
+class Worker:
+    def __init__(self, drill: Drill, cluster: Cluster) -> None:
+        """Creates the subscription, and consumes until `stop`."""
+        self.drill, self.output = drill, drill.directory / "shipped.json"
+        cluster.esker("subscription", "create", "orders/shipping", "--from", "earliest", "--mode", "failover")
+        with self.output.open("w") as out, (drill.directory / "worker.log").open("w") as log:
+            self.process = subprocess.Popen(["esker", *CONSUME], stdout=out, stderr=log, env=drill.environment | cluster.environment())
+        drill.cleanup.callback(self.process.kill)
+
+    def wait_for_orders(self) -> None:
+        size = self.output.stat().st_size
+        wait("the subscription to deliver an order", lambda: self.output.stat().st_size > size)
+
+    def stop(self) -> None:
+        self.process.terminate()
+        self.process.wait(TIMEOUT)
+
+    def check(self, when: str, load: Load) -> None:
+        """Consumes the backlog on the load's cluster. The load must be stopped."""
+        self.stop()
+        lines = self.output.read_text().splitlines() + load.cluster.esker(*CONSUME, "--to-end").splitlines()
+        shipped = {json.loads(line)["value"] for line in lines}
+        orders = [ack for ack in load.acks if ack.topic == "orders"]
+        self.drill.none(f"{when}: orders that the subscription skipped", [ack for ack in orders if ack.value not in shipped], len(orders))
