@@ -7,6 +7,7 @@ Requires confluent-kafka (see requirements.txt). Every run has its own `esker st
 
 import argparse
 import json
+import multiprocessing
 import os
 import re
 import resource
@@ -14,6 +15,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from threading import Barrier
 from typing import Any
 
 from brokers import Esker, free_ports
@@ -60,15 +62,15 @@ def peak_mib(broker: Esker) -> int:
         return int(re.findall(r"VmHWM:\s+(\d+)", status.read())[0]) >> 10
 
 
-def paced(broker: Esker, connections: int, partitions: int, rate: int, seconds: int) -> dict[str, Any]:
-    """Sends `rate` records a second, round robin. One record on each connection and partition goes first and is not measured."""
+def send_paced(bootstrap: str, connections: int, partitions: int, rate: int, seconds: int, warm: Barrier) -> list[float]:
+    """Sends round robin, and returns the latencies. One record on each connection and partition goes first and is not measured."""
     latencies: list[float] = []
 
     def acked(error: KafkaError | None, message: Message) -> None:
         assert error is None, error
         latencies.append(message.latency() or 0)
 
-    producers = [Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0}) for _ in range(connections)]
+    producers = [Producer({"bootstrap.servers": bootstrap, "log_level": 0}) for _ in range(connections)]
 
     def send(count: int) -> None:
         began = time.monotonic()
@@ -76,17 +78,29 @@ def paced(broker: Esker, connections: int, partitions: int, rate: int, seconds: 
             producer = producers[number % connections]
             producer.produce(TOPIC, VALUE, partition=number % partitions, on_delivery=acked)
             producer.poll(0)
-            time.sleep(max(0, began + number / rate - time.monotonic()) if number % 10 == 0 else 0)
+            time.sleep(max(0, began + number / rate - time.monotonic()))
         assert not any(producer.flush(PATIENCE) for producer in producers)
 
-    first = max(connections, partitions)
-    send(first)
-    before = cpu_seconds(broker)
+    send(max(connections, partitions))
+    latencies.clear()
+    warm.wait(PATIENCE)
     send(rate * seconds)
-    measured = sorted(latencies[first:])
+    return latencies
+
+
+def paced(broker: Esker, processes: int, connections: int, partitions: int, rate: int, seconds: int) -> dict[str, Any]:
+    """One process has thread-local storage for fewer than 1,000 librdkafka clients."""
+    context = multiprocessing.get_context("spawn")
+    with context.Manager() as manager, context.Pool(processes) as pool:
+        warm = manager.Barrier(processes + 1)
+        share = (broker.bootstrap, connections // processes, partitions, rate // processes, seconds, warm)
+        running = pool.starmap_async(send_paced, [share] * processes, chunksize=1)
+        warm.wait(PATIENCE)
+        before = cpu_seconds(broker)
+        measured = sorted(latency for latencies in running.get(PATIENCE) for latency in latencies)
     assert len(measured) == rate * seconds
     return {"p50_ms": round(measured[len(measured) // 2] * 1e3, 1), "p99_ms": round(measured[len(measured) * 99 // 100] * 1e3, 1),
-            "broker_cores": round((cpu_seconds(broker) - before) / seconds, 2), "records": len(latencies)}
+            "broker_cores": round((cpu_seconds(broker) - before) / seconds, 2)}
 
 
 def drain(broker: Esker, records: int, groups: int = 1) -> dict[str, Any]:
@@ -114,20 +128,19 @@ def drain(broker: Esker, records: int, groups: int = 1) -> dict[str, Any]:
 def connections(program: str, count: int) -> dict[str, Any]:
     """2,000 records a second."""
     with serving(program, 16) as broker:
-        return paced(broker, count, 16, 2_000, 10) | {"peak_mib": peak_mib(broker)}
+        return paced(broker, 4, count, 16, 2_000, 10) | {"peak_mib": peak_mib(broker)}
 
 
 def partitions(program: str, count: int) -> dict[str, Any]:
     """5,000 records a second, which are then consumed."""
     with serving(program, count) as broker:
-        produced = paced(broker, 1, count, 5_000, 12)
-        return produced | drain(broker, produced["records"]) | {"peak_mib": peak_mib(broker)}
+        return paced(broker, 1, 1, count, 5_000, 12) | drain(broker, count + 60_000) | {"peak_mib": peak_mib(broker)}
 
 
 def groups(program: str, count: int) -> dict[str, Any]:
     """Every group consumes the same 150 MB; the rate is their sum."""
     with serving(program, 12) as broker:
-        producer = Producer({"bootstrap.servers": broker.bootstrap, "queue.buffering.max.messages": 0})
+        producer = Producer({"bootstrap.servers": broker.bootstrap, "queue.buffering.max.messages": 0, "log_level": 0})
         for _ in range(150_000):
             producer.produce(TOPIC, VALUE)
         assert producer.flush(PATIENCE) == 0
@@ -145,13 +158,12 @@ def segments(program: str, count: int) -> dict[str, Any]:
                     "gateway.objects.concurrency=64", "gateway.objects.scrub-interval=0s",
                     "gateway.objects.cache.store.offload-requests=64")
         try:
-            with serving(program, 1, ("segment.ms=1", "local.retention.ms=0"), settings) as broker:
-                producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 1000, "batch.num.messages": 87_600 // count})
+            with serving(program, 1, (f"segment.bytes={87_600_000 // count}", "local.retention.ms=0"), settings) as broker:
+                producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 1000, "log_level": 0})
                 for _ in range(count):
                     for _ in range(87_600 // count):
                         producer.produce(TOPIC, VALUE)
                     assert producer.flush(PATIENCE) == 0
-                    time.sleep(0.003)
 
                 def listed() -> list[Any]:
                     return [json.loads(line) for line in esker(program, broker, "segment", "list", TOPIC, "--json").splitlines()]
