@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Looks for cliffs: the same traffic over few and over many connections, partitions, groups or segments, with librdkafka.
+"""Looks for cliffs: the same traffic over few and over many connections, partitions or groups, with librdkafka.
 
-    python3 bench/kafka/scale.py target/release/esker [connections partitions groups segments]
+    python3 bench/kafka/scale.py target/release/esker [connections partitions groups]
 
 Requires confluent-kafka (see requirements.txt). Every run has its own `esker standalone --bookies 3`. Fails if a record is missing."""
 
@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from threading import Barrier
 from typing import Any
 
-from brokers import Esker, free_ports
+from brokers import Esker
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
@@ -33,10 +33,10 @@ def esker(program: str, broker: Esker, *arguments: str) -> str:
 
 
 @contextmanager
-def serving(program: str, partitions: int, configs: tuple[str, ...] = (), settings: tuple[str, ...] = ()) -> Iterator[Esker]:
-    broker = Esker(program, False, "3", settings)
+def serving(program: str, partitions: int) -> Iterator[Esker]:
+    broker = Esker(program, False, "3")
     try:
-        esker(program, broker, "topic", "create", TOPIC, "--partitions", str(partitions), *(f"--config={config}" for config in configs))
+        esker(program, broker, "topic", "create", TOPIC, "--partitions", str(partitions))
         admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
         latest = {TopicPartition(TOPIC, index): OffsetSpec.latest() for index in range(partitions)}
         wait_for(lambda: not any(offset.exception(PATIENCE) for offset in admin.list_offsets(latest).values()))
@@ -147,35 +147,7 @@ def groups(program: str, count: int) -> dict[str, Any]:
         return drain(broker, 150_000, count) | {"peak_mib": peak_mib(broker)}
 
 
-def segments(program: str, count: int) -> dict[str, Any]:
-    """87.6 MB in one partition, each segment in an object of its own, replayed from a bucket with 30 ms to the first byte."""
-    bench, listen = os.path.join(os.path.dirname(program), "esker-bench"), f"127.0.0.1:{free_ports(1)[0]}"
-    os.environ.update(AWS_ACCESS_KEY_ID="test", AWS_SECRET_ACCESS_KEY="test")
-    command = [bench, "s3", "--listen", listen, "--first-byte-ms", "30", "--request-mbps", "80"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as bucket:
-        assert bucket.stdout
-        settings = (f"gateway.objects.url={bucket.stdout.readline().strip()}", "gateway.tail-cache=0", "gateway.objects.share-below=0",
-                    "gateway.objects.concurrency=64", "gateway.objects.scrub-interval=0s",
-                    "gateway.objects.cache.store.offload-requests=64")
-        try:
-            with serving(program, 1, (f"segment.bytes={87_600_000 // count}", "local.retention.ms=0"), settings) as broker:
-                producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 1000, "log_level": 0})
-                for _ in range(count):
-                    for _ in range(87_600 // count):
-                        producer.produce(TOPIC, VALUE)
-                    assert producer.flush(PATIENCE) == 0
-
-                def listed() -> list[Any]:
-                    return [json.loads(line) for line in esker(program, broker, "segment", "list", TOPIC, "--json").splitlines()]
-
-                wait_for(lambda: sum(segment["tier"] != "object" for segment in listed()) <= 2)
-                return {"written": len(listed())} | drain(broker, 87_600) | {"peak_mib": peak_mib(broker)}
-        finally:
-            bucket.kill()
-
-
-SCENARIOS = {"connections": (connections, [20, 2_000]), "partitions": (partitions, [100, 10_000]), "groups": (groups, [1, 20]),
-             "segments": (segments, [120, 8_760])}
+SCENARIOS = {"connections": (connections, [20, 2_000]), "partitions": (partitions, [100, 10_000]), "groups": (groups, [1, 20])}
 
 
 def main() -> None:

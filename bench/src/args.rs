@@ -190,6 +190,9 @@ pub struct HistoryArgs {
     /// Segments that are committed and folded together
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     pub fold: u64,
+    /// Instead of lookups: write one object per segment to this empty store, and time a replay of all through a gateway
+    #[arg(long, value_name = "URL", conflicts_with = "folder")]
+    pub replay_from: Option<String>,
     /// Lookups of each kind at each size
     #[arg(long, default_value_t = 2_000)]
     pub lookups: usize,

@@ -58,11 +58,16 @@ pub async fn history(args: HistoryArgs) -> Result<()> {
     };
     let esker = find_esker(args.esker)?;
     let plan = history::Plan { segments: args.segments, fold: args.fold, lookups: args.lookups, folder, esker };
-    let failed = history::run(&plan, |size| match args.json {
+    let show = |size: &history::Size| match args.json {
         true => println!("{}", serde_json::json!(size)),
         false => println!("{size}"),
-    })
-    .await;
+    };
+    let failed = match &args.replay_from {
+        Some(url) => history::replay(&plan, url).await.map(|took| {
+            println!("{}", serde_json::json!({ "segments": plan.segments, "seconds": took.as_secs_f64() }));
+        }),
+        None => history::run(&plan, show).await,
+    };
     // What a million segments leave behind is nobody's to clean up but ours.
     let _ = std::fs::remove_dir_all(&plan.folder);
     failed

@@ -24,6 +24,8 @@ pub(super) struct Maker<'a> {
     /// Of the version before the current one: nobody reads them any more.
     graves: Vec<Grave>,
     closed: u64,
+    /// The segments that are folded together share an object.
+    pub shares: bool,
 }
 
 impl<'a> Maker<'a> {
@@ -31,7 +33,7 @@ impl<'a> Maker<'a> {
         let (store, reader) = lookups::open(url, commands.cluster).await?;
         let Commands { cluster, incarnation, partition, epoch, .. } = *commands;
         let names = PageNames { cluster, incarnation, partition, epoch, next_seq: 1 };
-        Ok(Self { commands, store, reader, root: None, names, graves: Vec::new(), closed: 0 })
+        Ok(Self { commands, store, reader, root: None, names, graves: Vec::new(), closed: 0, shares: true })
     }
 
     /// Segments so far.
@@ -48,7 +50,8 @@ impl<'a> Maker<'a> {
         }
         let made: Vec<MadeSegment> = (self.closed + 1..=self.closed + count).map(|n| self.segment(n)).collect();
         self.commands.apply(made.iter().map(|made| self.roll(made).into()).collect()).await?;
-        let entries = self.write(&made).await?;
+        let objects = made.chunks(if self.shares { made.len() } else { 1 }).map(|segments| self.write(segments));
+        let entries = futures_util::future::try_join_all(objects).await?.concat();
         let commit = |entry: &LeafEntry| {
             let LeafEntry { n, digest, end_offset, place, .. } = entry.clone();
             OffloadCommit { partition, epoch, n, digest, end_offset, place }.into()

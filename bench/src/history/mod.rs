@@ -90,11 +90,31 @@ pub async fn run(plan: &Plan, show: impl FnMut(&Size)) -> Result<()> {
     let folder = plan.folder.canonicalize()?;
     ensure!(std::fs::read_dir(&folder)?.next().is_none(), "{} is not empty", folder.display());
     let url = format!("file://{}", folder.join("bucket").display());
-    let (mut nodes, commands) = Nodes::start(plan.esker.clone(), folder.join("cluster"), &url).await?;
+    let (mut nodes, commands) = Nodes::start(plan.esker.clone(), folder.join("cluster"), &url, true).await?;
     let measured = grow_and_measure(plan, &url, &commands, Some(&nodes), show).await;
     commands.stop().await;
     nodes.stop().await?;
     judge(&measured?)
+}
+
+/// Writes each segment as an object of its own to the store at `url`. Returns how long a replay of all through a gateway takes.
+///
+/// # Errors
+/// When a step fails, or a record is missing.
+pub async fn replay(plan: &Plan, url: &str) -> Result<Duration> {
+    let (mut nodes, commands) = Nodes::start(plan.esker.clone(), plan.folder.join("cluster"), url, false).await?;
+    let replayed = async {
+        let mut maker = Maker::new(url, &commands).await?;
+        maker.shares = false;
+        while maker.closed() < plan.segments {
+            maker.grow(plan.fold.min(plan.segments - maker.closed())).await?;
+        }
+        nodes.replay(plan.segments).await
+    };
+    let replayed = replayed.await;
+    commands.stop().await;
+    nodes.stop().await?;
+    replayed
 }
 
 async fn grow_and_measure(

@@ -103,15 +103,12 @@ impl fmt::Display for Through {
 
 impl Nodes {
     /// A metadata node, a bookie that holds nothing, and a gateway that reads; beside them we are a second gateway.
-    pub async fn start(esker: PathBuf, data: PathBuf, url: &str) -> Result<(Self, Commands)> {
+    pub async fn start(esker: PathBuf, data: PathBuf, url: &str, small_caches: bool) -> Result<(Self, Commands)> {
         let cache = |key: &str| format!("gateway.objects.cache.{key}={CACHE}");
-        let settings = vec![
-            format!("gateway.objects.url={url}"),
-            cache("index-memory"),
-            cache("tail.memory"),
-            cache("scan.memory"),
-            "metadata.session-ttl=30s".to_owned(),
-        ];
+        let mut settings = vec![format!("gateway.objects.url={url}"), "metadata.session-ttl=30s".to_owned()];
+        if small_caches {
+            settings.extend(["index-memory", "tail.memory", "scan.memory"].map(cache));
+        }
         let cluster = Cluster::start(Spec { metadata: 1, bookies: 1, gateways: 1, data, esker, settings }).await?;
         let network = cluster.network(Role::Gateway, OWNER).await?;
         let address = |role: &str, door: &str| {
@@ -150,6 +147,22 @@ impl Nodes {
             ensure!(whole, "the record at {at} is another one");
         }
         Ok(Through { p50_us: percentile(&mut took, 50), p99_us: percentile(&mut took, 99) })
+    }
+
+    /// Reads the whole log in order.
+    pub async fn replay(&self, segments: u64) -> Result<Duration> {
+        let (began, end, mut next) = (Instant::now(), segments.cast_signed() * RECORDS, 0);
+        let mut config = ReaderConfig::new(Start::Offset(0));
+        (config.end, config.near) = (Some(end), Some(self.gateway.clone()));
+        let mut reader = self.client.reader_with(TOPIC, 0, config);
+        while next < end {
+            let fetched = reader.next().await.with_context(|| format!("the log ends at {next}"))??;
+            for record in fetched.records()? {
+                ensure!(record?.offset == next, "the record at {next} is missing");
+                next += 1;
+            }
+        }
+        Ok(began.elapsed())
     }
 
     /// At a moment at which the metadata node has counted its rows.
