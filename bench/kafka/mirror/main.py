@@ -1,0 +1,72 @@
+"""Runs `esker mirror` against three Apache Kafka brokers. All cases share the source; each has an Esker cluster of its own."""
+
+import argparse
+import shutil
+import signal
+import sys
+import tempfile
+import time
+import traceback
+from pathlib import Path
+
+import backfill
+import cases
+from cluster import Cluster
+from scene import Scene
+from source import LIGHT, Source
+
+CHECKS = {case.__name__: case for case in [cases.copy, cases.promote, cases.back, cases.share, cases.diverge, cases.archive]}
+MEASUREMENTS = {case.__name__: case for case in [backfill.backfill, backfill.wide]}
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("esker", type=lambda path: Path(path).absolute(), help="the binary; `backfill` needs esker-bench beside it")
+    parser.add_argument("--libs", type=Path, required=True, help="the jars of the source's brokers")
+    parser.add_argument("--tools", type=Path, required=True, help="the jars of Kafka's console tools, 4.2 or later")
+    parser.add_argument("--mirror-maker", type=Path, required=True, help="the jars of MirrorMaker 2")
+    parser.add_argument("--only", default=",".join(CHECKS), help=f"default: %(default)s. Measurements: {','.join(MEASUREMENTS)}")
+    parser.add_argument("--megabytes", type=int, default=1000, help="size of a measured topic (default: %(default)s)")
+    parser.add_argument("--rounds", type=int, default=3, help="of `backfill` (default: %(default)s)")
+    parser.add_argument("--partitions", type=int, default=2000, help="of `wide` (default: %(default)s)")
+    args = parser.parse_args()
+    args.only = args.only.split(",")
+    if unknown := set(args.only) - {*CHECKS, *MEASUREMENTS}:
+        parser.error(f"unknown cases: {', '.join(sorted(unknown))}")
+    return args
+
+
+def passes(name: str, args: argparse.Namespace, directory: Path, source: Source) -> bool:
+    directory.mkdir()
+    cluster = (backfill.Production if name in MEASUREMENTS else Cluster)(args.esker, directory, {})
+    scene, started = Scene(args, directory, source, cluster), time.monotonic()
+    try:
+        cluster.start()
+        seen = (CHECKS | MEASUREMENTS)[name](scene)
+        cluster.check_health()
+        print(f"ok    {name} ({time.monotonic() - started:.0f} s): {seen}", flush=True)
+        return True
+    except Exception:
+        print(f"FAIL  {name}; the logs are in {directory}\n{traceback.format_exc()}", flush=True)
+        return False
+    finally:
+        scene.stop()
+        cluster.stop()
+
+
+def main() -> int:
+    args, directory = arguments(), Path(tempfile.mkdtemp(prefix="esker-mirror-"))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    source = Source(args.libs, directory / "kafka", [] if MEASUREMENTS.keys() & args.only else LIGHT)
+    try:
+        source.start()
+        failed = [name for name in args.only if not passes(name, args, directory / name, source)]
+    finally:
+        source.stop()
+    if not failed:
+        shutil.rmtree(directory)
+    return len(failed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
