@@ -115,3 +115,21 @@ async fn mirrors_need_cluster_version_10() {
     );
     assert_eq!(within(admin.list_topics(false)).await.expect("listed"), []);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subscription_gets_the_committed_records_across_a_promotion() {
+    let (_world, client) = cluster("", &[]).await;
+    let (batches, aborted, end) = history();
+    append(&client, end, &batches, &aborted).await;
+    within(client.admin().create_subscription(TOPIC, "workers", Start::Earliest, &[])).await.expect("created");
+    change(&client, MirrorState::Following, MirrorState::Promoted).await;
+    crate::world::send(&producer(&client), TOPIC, 0, 0..1).await;
+
+    let mut subscriber = within(client.subscribe(TOPIC, "workers")).await.expect("subscribed");
+    for offset in expected(true).into_iter().map(|(offset, _)| offset).chain([end]) {
+        let message = within(subscriber.next()).await.expect("running").expect("a message");
+        assert_eq!(message.record().offset, offset);
+        message.ack();
+    }
+    within(client.admin().wait_until_acked(TOPIC, "workers")).await.expect("gaps count as acked");
+}

@@ -2,6 +2,7 @@
 
 use esker_metadata_core::mirror::{MirrorChange, MirrorSource, MirrorState, SetMirror};
 use esker_types::ProducerId;
+use esker_wire::batch::{Batch, split};
 use esker_wire::native::MirrorAppend;
 
 use super::desk::Desk;
@@ -58,4 +59,29 @@ fn a_transaction_whose_batches_were_rejected_takes_no_offset() {
     assert_eq!(abort(&mut desk, 51), ["read record"]);
     desk.world.assign(1);
     assert_eq!(desk.read_record()[0], "51 Overloaded");
+}
+
+#[test]
+fn the_widest_batches_and_gaps_fit_the_32_bits_of_an_entry() {
+    let mut desk = following();
+    let (first, second) = (1 + (1 << 30), 1 << 35);
+    let batches = [first, second, second + (1 << 31)].map(|base| Batch::hole(base, base + (1 << 31)).into_bytes());
+    let end = (1 << 36) + 7;
+    let mirrored = Mirrored::check(&MirrorAppend::new(1, end), batches.concat().into(), 0, true).expect("valid");
+    desk.event(Event::MirrorAppend { ticket: 50, mirrored });
+    let mut next = 1;
+    for durable in 3..100 {
+        desk.ok(1, 1, durable);
+        desk.ok(2, 1, durable);
+        for effect in &desk.effects {
+            let Effect::Committed(entry) = effect else { continue };
+            let last = split(entry.payload(), true).last().expect("a batch").expect("valid");
+            assert_eq!((entry.header.base_offset, entry.header.end_offset()), (next, last.header().end_offset()));
+            next = entry.header.end_offset();
+        }
+        if next == end {
+            return;
+        }
+    }
+    panic!("the log ends at {next}");
 }
