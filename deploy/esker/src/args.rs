@@ -14,6 +14,7 @@ mod check;
 mod cluster;
 mod config;
 mod debug;
+mod mirror;
 mod nodes;
 mod profile;
 mod recovery_point;
@@ -27,6 +28,7 @@ pub use check::Check;
 pub use cluster::{Cluster, MetadataAdmin, Quorum, Reach, Way};
 pub use config::{Config, RoleName, Show};
 pub use debug::{Bundle, Debug};
+pub use mirror::{Clusters, Mirror};
 pub use nodes::{BookieAdmin, GatewayAdmin, NodeAdmin};
 pub use profile::{Profiles, parse};
 pub use recovery_point::{Flush, FromPoint, RecoveryPoint};
@@ -104,6 +106,9 @@ pub enum Command {
     /// Manage client quotas
     #[command(subcommand)]
     Quota(Quotas),
+    /// Copy topics from a Kafka or Esker cluster with the same offsets, and cut over
+    #[command(subcommand)]
+    Mirror(Mirror),
     /// Set up, check and maintain the bucket (object storage)
     #[command(subcommand)]
     Bucket(Bucket),

@@ -81,6 +81,7 @@ fn work(cli: Cli) -> Result<Work> {
         Command::User(command) => Box::pin(commands::user::run(command)),
         Command::Acl(command) => Box::pin(commands::acl::run(command)),
         Command::Quota(command) => Box::pin(commands::quota::run(command)),
+        Command::Mirror(command) => Box::pin(commands::mirror::run(command)),
         Command::Bucket(command) => Box::pin(commands::bucket::run(command)),
         Command::Object(command) => Box::pin(commands::object::run(command)),
         Command::Recover(args) => Box::pin(commands::recover::run(args)),

@@ -17,6 +17,7 @@ pub mod group;
 pub mod health;
 pub mod help;
 mod input;
+pub mod mirror;
 pub mod nodes;
 pub mod object;
 pub mod partition;

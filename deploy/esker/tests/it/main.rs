@@ -10,6 +10,7 @@ mod config;
 mod console;
 mod debug;
 mod expiry;
+mod mirror;
 mod nodes;
 mod object;
 mod objects;

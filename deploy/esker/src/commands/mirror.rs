@@ -1,0 +1,228 @@
+//! `esker mirror`.
+
+mod status;
+
+use std::io::IsTerminal;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use esker_client::Client;
+use esker_console::text;
+use esker_mirror::{Config, Level, Metrics, Mirror, Promote, Promoted, Verified};
+use prometheus_client::registry::Registry;
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+
+use super::{connect, force_close, table};
+use crate::args::{self, Clusters, Connect, Output};
+use crate::http::Door;
+use crate::{limits, logging, roles};
+
+/// A mirror has one stream for each partition, and one core encrypts each connection.
+const CONNECTIONS_PER_GATEWAY: usize = 4;
+
+pub async fn run(command: args::Mirror) -> Result<()> {
+    match command {
+        args::Mirror::Check { clusters, output } => check(&open(&clusters).await?, &output).await,
+        args::Mirror::Run { clusters, http } => serve(&clusters, http.as_deref()).await,
+        args::Mirror::Status { file: Some(file), sets, wait, connect, output } => {
+            status::live(&open(&Clusters { file, sets, connect }).await?, wait.map(Duration::from), &output).await
+        }
+        args::Mirror::Status { file: None, connect, output, .. } => {
+            let admin = connect::connect(&connect).await?.admin();
+            status::show(&esker_mirror::last_known_status(&admin, &[]).await?, &output)
+        }
+        args::Mirror::Verify { clusters, patterns, output } => {
+            verify(&open(&clusters).await?, &patterns, &output).await
+        }
+        args::Mirror::MoveGroup { clusters, group, wait } => {
+            let partitions = open(&clusters).await?.move_group(&group, wait.into(), &progress).await?;
+            eprintln!(
+                "copied the offsets of {}; start the consumers of {group} on Esker",
+                text::count(partitions, "partition")
+            );
+            Ok(())
+        }
+        args::Mirror::Promote { clusters, topics, cancel: true, dry_run, .. } => {
+            let verb = if dry_run { "would follow" } else { "follows" };
+            for topic in open(&clusters).await?.cancel_promotion(&topics.patterns, dry_run).await? {
+                eprintln!("{topic} {verb} the source, without a fence");
+            }
+            Ok(())
+        }
+        args::Mirror::Promote { clusters, topics, dry_run, producers_stopped, skip_verify, output, .. } => {
+            let options = Promote { dry_run, producers_stopped, skip_verify };
+            show_promoted(&open(&clusters).await?.promote(&topics.patterns, options, &progress).await?, &output);
+            Ok(())
+        }
+        args::Mirror::Failover { topics, yes, connect, output } => {
+            failover(&topics.patterns, yes, &connect, &output).await
+        }
+        args::Mirror::Back { clusters, topics, finish, dry_run: true } => {
+            Ok(open(&clusters).await?.plan_back(&topics.patterns, finish, &progress).await?)
+        }
+        args::Mirror::Back { clusters, topics, finish, .. } => {
+            logging::start("warn");
+            open(&clusters).await?.back(&topics.patterns, finish, &cancelled_by_signal(), &progress).await?;
+            if finish {
+                eprintln!("the source has every record and group offset; restart the clients with its address");
+            }
+            Ok(())
+        }
+        args::Mirror::Adopt { clusters, topics, dry_run } => {
+            let verb = if dry_run { "would follow" } else { "now follows" };
+            for topic in open(&clusters).await?.adopt(&topics.patterns, dry_run).await? {
+                eprintln!("{topic} {verb} the source");
+            }
+            Ok(())
+        }
+    }
+}
+
+fn progress(line: &str) {
+    eprintln!("{}", text::on_a_line(line));
+}
+
+fn load(clusters: &Clusters) -> Result<Config> {
+    let mut config = Config::load(&clusters.file, &clusters.sets)?;
+    config.keep_acls_of.extend(clusters.connect.identity.user.iter().map(|user| format!("User:{user}")));
+    Ok(config)
+}
+
+async fn open(clusters: &Clusters) -> Result<Mirror> {
+    let config = load(clusters)?;
+    Ok(Mirror::new(config, connect::connect(&clusters.connect).await?)?)
+}
+
+fn cancelled_by_signal() -> CancellationToken {
+    let cancel = CancellationToken::new();
+    let trigger = cancel.clone();
+    tokio::spawn(async move {
+        if roles::asked_to_stop().await.is_ok() {
+            trigger.cancel();
+        }
+    });
+    cancel
+}
+
+async fn serve(clusters: &Clusters, http: Option<&str>) -> Result<()> {
+    let config = load(clusters)?;
+    logging::start("info");
+    limits::raise();
+    let cancel = cancelled_by_signal();
+    let (mut registry, connected) = (Registry::default(), Arc::new(AtomicBool::new(false)));
+    let metrics = Metrics::new(&mut registry);
+    if let Some(address) = http {
+        let connected = connected.clone();
+        let ready = move || {
+            connected.load(Ordering::Relaxed).then_some(()).ok_or_else(|| "is connecting to the target".to_owned())
+        };
+        Door::open(address, "mirror", Box::new(ready.clone()))?.tell(
+            registry,
+            vec![("mirror", Box::new(ready))],
+            Vec::new(),
+        );
+    }
+    let Some(target) = cancel.run_until_cancelled(connect_patiently(&clusters.connect)).await else { return Ok(()) };
+    let (source, target) = (config.source.servers.join(","), target?);
+    let mirror = Mirror::new(config, target.clone())?;
+    connected.store(true, Ordering::Relaxed);
+    roles::ready();
+    tracing::info!(source, "the mirror is running");
+    mirror.run(metrics, cancel).await;
+    target.close().await;
+    Ok(())
+}
+
+/// A service may start before the cluster does.
+async fn connect_patiently(options: &Connect) -> Result<Client> {
+    let (mut config, identity) = connect::target(options)?;
+    (config.name, config.connections_per_gateway) = ("esker-mirror".to_owned(), CONNECTIONS_PER_GATEWAY);
+    loop {
+        let connected = match identity.clone() {
+            Some(identity) => Client::connect_by(config.clone(), identity).await,
+            None => Client::connect(config.clone()).await,
+        };
+        match connected {
+            Err(error) if error.retryable() => tracing::warn!(%error, "cannot connect to the target; retrying"),
+            connected => return Ok(connected?),
+        }
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+}
+
+async fn check(mirror: &Mirror, output: &Output) -> Result<()> {
+    let findings = mirror.check().await;
+    for finding in &findings {
+        let level = match finding.level {
+            Level::Ok => "ok",
+            Level::Warning => "warning",
+            Level::Blocker => "BLOCKER",
+        };
+        match output.json {
+            true => println!("{}", json!(finding)),
+            false => println!("{level:8} {:13} {}", finding.subject, text::on_a_line(&finding.message)),
+        }
+    }
+    let blockers = findings.iter().filter(|finding| finding.level == Level::Blocker).count();
+    ensure!(blockers == 0, "found {}", text::count(blockers, "blocker"));
+    Ok(())
+}
+
+async fn verify(mirror: &Mirror, patterns: &[String], output: &Output) -> Result<()> {
+    let show = |found: &Verified| match (&found.difference, output.json) {
+        (_, true) => println!("{}", json!(found)),
+        (Some(difference), false) => println!("{}/{}: DIFFERENT: {difference}", found.topic, found.partition),
+        (None, false) => {
+            let Verified { topic, partition, from, to, records, .. } = found;
+            println!("{topic}/{partition}: {} equal in offsets [{from}, {to})", text::count(*records, "record"));
+        }
+    };
+    let verified = mirror.verify(patterns, &show).await?;
+    let different = verified.iter().filter(|found| found.difference.is_some()).count();
+    ensure!(different == 0, "found a difference in {}", text::count(different, "partition"));
+    Ok(())
+}
+
+async fn failover(patterns: &[String], yes: bool, connect: &Connect, output: &Output) -> Result<()> {
+    let admin = connect::connect(connect).await?.admin();
+    let mut topics = esker_mirror::last_known_status(&admin, patterns).await?;
+    topics.retain(|topic| topic.is_copied());
+    if topics.is_empty() {
+        eprintln!("the topics are promoted already");
+        return Ok(());
+    }
+    let rows = topics.iter().map(|topic| {
+        let ages = topic.partitions.iter().map(|partition| partition.reported_seconds_ago);
+        let oldest = ages.collect::<Option<Vec<u64>>>().and_then(|ages| ages.into_iter().max());
+        let reported = oldest.map_or_else(|| "never".to_owned(), |seconds| format!("{} ago", text::spoken(seconds)));
+        vec![topic.topic.clone(), topic.lag_records.map_or_else(|| "unknown".to_owned(), text::number), reported]
+    });
+    eprintln!("{}", table::lines(&["TOPIC", "LAST KNOWN LAG", "REPORTED"], &rows.collect::<Vec<_>>()).trim_end());
+    eprintln!(
+        "The lag is lost, as is all that the source accepted since the mirror last reached it. If it is reachable, use promote."
+    );
+    if !yes {
+        ensure!(
+            std::io::stdin().is_terminal(),
+            "cannot ask for confirmation, because stdin is not a terminal: add --yes"
+        );
+        if force_close::ask("To continue, type failover: ")? != "failover" {
+            bail!("nothing was changed");
+        }
+    }
+    let names: Vec<String> = topics.into_iter().map(|topic| topic.topic).collect();
+    show_promoted(&esker_mirror::failover(&admin, &names).await?, output);
+    Ok(())
+}
+
+fn show_promoted(topics: &[Promoted], output: &Output) {
+    for topic in topics {
+        match output.json {
+            true => println!("{}", json!(topic)),
+            false => println!("{} is promoted and accepts producers", topic.topic),
+        }
+    }
+}
