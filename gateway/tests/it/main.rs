@@ -49,6 +49,7 @@ mod native_tenants;
 mod objects;
 mod permissions;
 mod produce;
+mod queues;
 mod subscriptions;
 mod tenant_isolation;
 mod tokens;

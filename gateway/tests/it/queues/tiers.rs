@@ -1,0 +1,132 @@
+//! Backlogs in the bucket, compaction, transactions, retention and restores.
+
+use esker_cache::recover::Options;
+use esker_cache::store::StoreMetrics;
+use esker_cache::{Store, StoreConfig};
+use esker_cache_core::backup::BackupName;
+use esker_client::{Record, Start, TransactionConfig};
+use esker_metadata_core::{PartitionInfo, State, encode_snapshot, restore_commands};
+use esker_types::{BookieId, InstanceId, Member};
+
+use super::*;
+use crate::bookie::Disk;
+use crate::consumers::{kill_gateways, native_values, roll};
+use crate::world::{numbered, producer};
+
+async fn start(configs: &[(&str, &str)]) -> (World, Client, String, tempfile::TempDir) {
+    let bucket = tempfile::tempdir().expect("a temporary directory");
+    let url = format!("file://{}", bucket.path().display());
+    let mut world = World::new(1, SINGLE).await;
+    let client = start_gateways(&mut world, &url).await;
+    client.admin().create_topic(TOPIC, 1, configs).await.expect("created");
+    (world, client, url, bucket)
+}
+
+fn partition(world: &World) -> PartitionInfo {
+    world.store.inspect(|state| state.partition_info(state.partition_of(TOPIC, 0)?.id)).expect("the topic exists")
+}
+
+/// Loses every node, and restores the cluster from the bucket.
+async fn restore(mut world: World, url: &str) -> (World, Client) {
+    eventually(async || partition(&world).chain.iter().all(|row| row.object.is_some())).await;
+    kill_gateways(&mut world);
+    let store = Store::open(url, StoreConfig::default(), StoreMetrics::default()).expect("opens");
+    let (revision, bytes) = world.store.inspect(|state: &State| (state.revision(), encode_snapshot(state)));
+    store.put_backup(&BackupName { incarnation: 0, revision, node: 1 }, bytes.into()).await.expect("written");
+    let plan = store.plan_recovery(&Options { backup: None, incarnation: 1, quorum: None }).await.expect("planned");
+    let mut world = World::without_nodes(restore_commands(&plan.state));
+    world.disks.push(Disk::new(Member { bookie: BookieId(1), instance: InstanceId([101; 16]) }));
+    world.start_bookie(1).await;
+    let client = start_gateways(&mut world, url).await;
+    (world, client)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_a_backup_a_restored_subscription_reads_the_bucket_from_its_start() {
+    let (world, client, url, bucket) = start(&[]).await;
+    produce(&client, 0..3).await;
+    create(&client, Start::Latest, &[]).await;
+    let mut transactional =
+        within(client.transactional_producer("a", TransactionConfig::default())).await.expect("initialized");
+    for round in 0..3 {
+        let transaction = transactional.begin().await.expect("open");
+        let delivery = transaction.send(TOPIC, Some(0), Record::value("aborted")).await.expect("queued");
+        within(delivery).await.expect("stored");
+        produce(&client, 3 + round * 10..13 + round * 10).await;
+        within(transaction.abort()).await.expect("aborted");
+        roll(&world, &client, TOPIC).await;
+    }
+    eventually(async || partition(&world).chain.iter().all(|row| row.object.is_some())).await;
+    let state = world.store.inspect(|state| state.state_topics().next().expect("a state topic").partitions[0]);
+    let mut world = world;
+    kill_gateways(&mut world);
+    let _ = std::fs::remove_dir_all(bucket.path().join(format!("groups/{state}")));
+
+    let (_world, client) = restore(world, &url).await;
+    produce(&client, 33..35).await;
+    assert_eq!(consume(&mut subscribe(&client).await, 32).await, numbered(3..35));
+    all_acked(&client).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_subscription_continues_from_its_backup() {
+    let (world, client, url, bucket) = start(&[]).await;
+    create(&client, Start::Earliest, &[]).await;
+    produce(&client, 0..10).await;
+    let mut subscriber = subscribe(&client).await;
+    let unacked = next(&mut subscriber).await;
+    assert_eq!(consume(&mut subscriber, 6).await, numbered(1..7));
+    within(unacked.release()).await.expect("released");
+    within(subscriber.close()).await.expect("closed");
+    roll(&world, &client, TOPIC).await;
+    // Only a backup of the new leader is sure to have all acks.
+    let state = world.store.inspect(|state| state.state_partition(state.partition_of(TOPIC, 0)?).cloned());
+    let state = state.expect("a state partition");
+    let (directory, prefix) =
+        (bucket.path().join(format!("groups/{}", state.id)), format!("000-{:010}-", state.epoch.0));
+    let is_new = |name: &str| name.strip_prefix(&prefix).is_some_and(|end| end.parse::<u64>().is_ok());
+    let backups = || std::fs::read_dir(&directory).into_iter().flatten().flatten();
+    eventually(async || backups().any(|file| is_new(&file.file_name().to_string_lossy()))).await;
+
+    let (_world, client) = restore(world, &url).await;
+    assert_eq!(consume(&mut subscribe(&client).await, 4).await, [numbered(0..1), numbered(7..10)].concat());
+    all_acked(&client).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retention_in_the_bucket_stops_at_the_oldest_unacked_record() {
+    let (world, client, _, _bucket) = start(&[]).await;
+    create(&client, Start::Earliest, &[]).await;
+    for round in 0..3 {
+        produce(&client, round * 10..round * 10 + 10).await;
+        roll(&world, &client, TOPIC).await;
+    }
+    eventually(async || partition(&world).record.folded_to() >= 2).await;
+    let mut subscriber = subscribe(&client).await;
+    assert_eq!(consume(&mut subscriber, 13).await, numbered(0..13));
+    within(subscriber.close()).await.expect("closed");
+    client.admin().alter_topic(TOPIC, 0, &[("retention.ms", "1")], &[]).await.expect("altered");
+    eventually(async || partition(&world).record.log_start >= 13).await;
+    assert_eq!(partition(&world).record.log_start, 13);
+
+    roll(&world, &client, TOPIC).await;
+    assert_eq!(consume(&mut subscribe(&client).await, 17).await, numbered(13..30));
+    eventually(async || partition(&world).record.log_start >= 20).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_that_compaction_removes_count_as_acked() {
+    let (world, client, _, _bucket) = start(&[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]).await;
+    create(&client, Start::Earliest, &[("esker.mode", "key")]).await;
+    let producer = producer(&client);
+    for number in 0..12 {
+        let record = Record::key_value(format!("key {}", number % 3), format!("record {number}"));
+        within(producer.send(TOPIC, Some(0), record).await.expect("queued")).await.expect("stored");
+        if number % 6 == 5 {
+            roll(&world, &client, TOPIC).await;
+        }
+    }
+    eventually(async || native_values(&client, TOPIC).await.is_ok_and(|values| values == numbered(9..12))).await;
+    assert_eq!(consume(&mut subscribe(&client).await, 3).await, numbered(9..12));
+    all_acked(&client).await;
+}
