@@ -24,7 +24,7 @@ const LEAVE: i32 = -1;
 /// loop {
 ///     // The first one joins.
 ///     let assigned = member.beat(&held).await?.unwrap_or_default();
-///     // Here: stops reading what is no longer assigned, and commits how far it came.
+///     // Here: stops reading what is no longer assigned, and commits its offsets.
 ///     held = assigned;
 ///     tokio::time::sleep(member.interval()).await; // and reads meanwhile
 /// }

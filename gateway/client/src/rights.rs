@@ -68,7 +68,7 @@ impl Admin {
 
     /// Creates ACLs. An existing ACL is left unchanged.
     pub async fn create_acls(&self, acls: Vec<AclInfo>) -> Result<Done, Error> {
-        self.change(Call::new("create rules", op::CALL_CREATE_ACLS, &CreateAcls { acls })).await
+        self.change(Call::new("create ACLs", op::CALL_CREATE_ACLS, &CreateAcls { acls })).await
     }
 
     /// Lists the ACLs that match `filter`.
@@ -76,7 +76,7 @@ impl Admin {
         let mut acls = Vec::new();
         loop {
             let request = FilterAcls { skip: u32::try_from(acls.len()).unwrap_or(u32::MAX), ..filter.clone() };
-            let page: ListedAcls = self.any(Call::new("list rules", op::CALL_LIST_ACLS, &request)).await?;
+            let page: ListedAcls = self.any(Call::new("list ACLs", op::CALL_LIST_ACLS, &request)).await?;
             acls.extend(page.acls);
             if !page.more {
                 return Ok(acls);
@@ -103,7 +103,7 @@ impl Admin {
 
     /// Deletes the ACLs that match `filter`, and returns the first 500 of them.
     pub async fn delete_acls(&self, filter: &FilterAcls) -> Result<Vec<AclInfo>, Error> {
-        let gone: ListedAcls = self.any(Call::new("delete rules", op::CALL_DELETE_ACLS, filter)).await?;
+        let gone: ListedAcls = self.any(Call::new("delete ACLs", op::CALL_DELETE_ACLS, filter)).await?;
         Ok(gone.acls)
     }
 }

@@ -63,7 +63,7 @@ pub enum TransactionError {
 /// let mut transaction = producer.begin().await?;
 /// transaction.send("invoices", None, Record::value("42 EUR")).await?;
 /// transaction.send("mails", None, Record::value("your invoice")).await?;
-/// // What was read to make them is done if they are stored, and only then.
+/// // The input's offsets are committed only if these records are.
 /// let done = CommittedOffset { topic: "orders".to_owned(), partition: 0, offset: 7, leader_epoch: -1, metadata: String::new() };
 /// transaction.commit_offsets(&member, vec![done]).await?;
 /// transaction.commit().await?;

@@ -1,7 +1,6 @@
-//! Control parts of the native client protocol. `gateway/PROTOCOL.md` tells how they are used on streams.
+//! The messages of the native protocol. `gateway/PROTOCOL.md` describes how streams use them.
 //!
-//! Field numbers are on the wire: never reuse one. Every message leaves room for more fields; a reader ignores
-//! those that it does not know.
+//! Field numbers are part of the protocol: never reuse one. Fields can be added, and a receiver ignores unknown ones.
 
 use std::time::Duration;
 
@@ -43,17 +42,17 @@ pub use undo::*;
 pub use upkeep::*;
 pub use usage::*;
 
-/// ALPN protocol name of the QUIC door. A server refuses every other one.
+/// The ALPN name of the native listener. A gateway rejects any other.
 pub const ALPN: &[u8] = b"esker/1";
 
-/// Both sides ask each other to acknowledge so many packets at once (QUIC's acknowledgement frequency extension), for each
-/// acknowledgement costs both a system call and a look at the connection.
+/// The number of packets that a peer should acknowledge at once (QUIC's acknowledgement frequency extension). Each
+/// acknowledgement costs both sides a system call.
 pub const PACKETS_PER_ACK: u32 = 10;
-/// And no later than this: a record's answer comes about then, and takes the acknowledgement along. Longer, and a connection
-/// whose congestion window holds few packets would stand still.
+/// The longest delay of an acknowledgement. A produce response arrives at about this time and carries it. A longer
+/// delay would stall a connection with a small congestion window.
 pub const ACK_DELAY: Duration = Duration::from_millis(5);
 
-/// One topic setting, or any other named value.
+/// A topic config, or any other named value.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct KeyValue {
     #[prost(string, tag = "1")]
@@ -68,8 +67,8 @@ impl KeyValue {
     }
 }
 
-/// A partition as clients name it. `topic_id`, if given, must be the topic's: a topic deleted and made again under
-/// the same name is then `UnknownTopicId` and not silently another log.
+/// Identifies a partition. If `topic_id` is set and the topic was deleted and recreated, the request fails with
+/// `UnknownTopicId`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PartitionName {
     #[prost(string, tag = "1")]

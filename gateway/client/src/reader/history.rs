@@ -72,7 +72,7 @@ pub(super) struct Direct {
 /// What a gateway said of an offset.
 enum Found {
     Here(Direct),
-    /// A range that was lost for good.
+    /// A permanently lost range.
     Lost(Offset, Offset),
     /// A gateway has to serve it.
     No,

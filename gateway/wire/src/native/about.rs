@@ -1,8 +1,8 @@
-//! `CALL_ABOUT_NODE`: what one node tells of itself. Any gateway answers, and asks the node.
+//! `CALL_ABOUT_NODE`: the details of one node. Any gateway forwards the request to that node.
 
 use esker_types::about::AskAbout;
 
-/// Answered by [`esker_types::about::About`].
+/// The response is [`esker_types::about::About`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GetAboutNode {
     /// Configured node name.

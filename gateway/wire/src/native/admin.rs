@@ -1,8 +1,8 @@
-//! Calls that change or inspect topics. Any gateway answers unless it is said otherwise.
+//! Requests that change or inspect topics. Any gateway serves them, unless stated otherwise.
 
 use super::{KeyValue, PartitionName};
 
-/// Answer to a call that has nothing to tell but that it was done.
+/// The response to a request that returns no data.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Done {
     /// Metadata revision at which the change is visible: a later `CALL_METADATA` may wait for it.
@@ -20,8 +20,7 @@ pub struct CreateTopic {
     pub partitions: u32,
     #[prost(message, repeated, tag = "3")]
     pub settings: Vec<KeyValue>,
-    /// 16 random bytes chosen by the client, which become the topic's id: a repeated call with the same id succeeds
-    /// instead of finding its own topic in the way. Empty = the gateway chooses.
+    /// The topic's id: 16 random bytes from the client, which make a retry idempotent. Empty: the gateway chooses.
     #[prost(bytes = "vec", tag = "4")]
     pub topic_id: Vec<u8>,
 }
@@ -36,7 +35,7 @@ pub struct CreatedTopic {
     pub revision: u64,
 }
 
-/// `CALL_DELETE_TOPIC`. Answered by [`Done`].
+/// `CALL_DELETE_TOPIC`. The response is [`Done`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DeleteTopic {
     #[prost(string, tag = "1")]
@@ -46,8 +45,8 @@ pub struct DeleteTopic {
     pub topic_id: Vec<u8>,
 }
 
-/// `CALL_ALTER_TOPIC`: all of it happens, or nothing. Answered by [`Done`]. `CALL_VALIDATE_ALTER_TOPIC` runs the same
-/// checks and changes nothing.
+/// `CALL_ALTER_TOPIC`, which is atomic. The response is [`Done`]. `CALL_VALIDATE_ALTER_TOPIC` runs the same checks and
+/// changes nothing.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct AlterTopic {
     #[prost(string, tag = "1")]
@@ -57,12 +56,12 @@ pub struct AlterTopic {
     pub partitions: u32,
     #[prost(message, repeated, tag = "3")]
     pub set: Vec<KeyValue>,
-    /// Names of settings that go back to their default.
+    /// The configs to reset to their defaults.
     #[prost(string, repeated, tag = "4")]
     pub reset: Vec<String>,
 }
 
-/// `CALL_DELETE_RECORDS`: raises the log start. Only the owner answers.
+/// `CALL_DELETE_RECORDS`: raises the log start. Only the leader serves it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DeleteRecords {
     #[prost(message, optional, tag = "1")]
@@ -86,7 +85,7 @@ pub struct ListSegments {
     /// One partition; absent = all.
     #[prost(uint32, optional, tag = "2")]
     pub partition: Option<u32>,
-    /// Continues an answer that did not fit.
+    /// The `next` of the previous page.
     #[prost(message, optional, tag = "3")]
     pub from: Option<SegmentCursor>,
 }
@@ -114,7 +113,7 @@ pub struct ListedSegments {
 pub enum SegmentState {
     Open = 0,
     Closed = 1,
-    /// Offsets that were lost for good; it has no bytes and no members.
+    /// Offsets that are permanently lost; it has no bytes and no replicas.
     Lost = 2,
 }
 
@@ -130,13 +129,13 @@ pub struct SegmentInfo {
     pub epoch: u32,
     #[prost(int64, tag = "5")]
     pub base_offset: i64,
-    /// Exclusive. Of an open segment: as far as the answering gateway knows, -1 if it does not.
+    /// Exclusive. Of an open segment: as far as the responding gateway knows, or -1.
     #[prost(int64, tag = "6")]
     pub end_offset: i64,
-    /// Stored once (not times the copies); 0 while open and unknown.
+    /// The size of one replica; 0 if the segment is open and its size is unknown.
     #[prost(uint64, tag = "7")]
     pub bytes: u64,
-    /// Names of the bookies that hold a copy.
+    /// The bookies that hold a replica.
     #[prost(string, repeated, tag = "8")]
     pub bookies: Vec<String>,
     /// True if the segment is in the object store.
@@ -161,14 +160,14 @@ pub struct SegmentInfo {
     pub object: String,
 }
 
-/// `CALL_SWEEP_BUCKET`: looks at a few thousand names in the bucket and deletes those that nothing reaches and that are
-/// old enough. May be repeated.
+/// `CALL_SWEEP_BUCKET`: lists a few thousand objects, and deletes those that are unreferenced and old enough. It is
+/// idempotent.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SweepBucket {
-    /// `next` of the answer before; empty at first.
+    /// The `next` of the previous response; empty for the first page.
     #[prost(string, tag = "1")]
     pub after: String,
-    /// Look only.
+    /// Delete nothing.
     #[prost(bool, tag = "2")]
     pub dry_run: bool,
 }
@@ -183,15 +182,15 @@ pub struct SweptBucket {
     pub leaked: u64,
     #[prost(uint64, tag = "4")]
     pub leaked_bytes: u64,
-    /// Names that nothing reaches, the first thousand of this answer.
+    /// The first 1,000 unreferenced objects of this page.
     #[prost(string, repeated, tag = "5")]
     pub names: Vec<String>,
-    /// Where to go on; empty at the end.
+    /// The start of the next page; empty after the last.
     #[prost(string, tag = "6")]
     pub next: String,
 }
 
-/// `CALL_MOVE_PARTITION`: hands a partition over to another gateway and answers when it serves there.
+/// `CALL_MOVE_PARTITION`: moves a partition to another gateway, and responds when that gateway serves it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct MovePartition {
     #[prost(message, optional, tag = "1")]
@@ -203,10 +202,10 @@ pub struct MovePartition {
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct MovedPartition {
-    /// The partition's epoch under the new owner.
+    /// The partition's epoch under the new leader.
     #[prost(uint32, tag = "1")]
     pub epoch: u32,
-    /// How long the partition took no appends, as measured by the old owner and the new one.
+    /// How long writes paused, as measured by the old and the new leader.
     #[prost(uint64, tag = "2")]
     pub pause_us: u64,
     #[prost(string, tag = "3")]

@@ -1,10 +1,11 @@
-//! `CALL_BILL`: what topics cost in a month, if they keep their sizes and their pace. Any gateway answers, by its own prices.
+//! `CALL_BILL`: the monthly cost of topics at their current sizes and rates. Any gateway serves it, with its own
+//! prices.
 
 use std::ops::Add;
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GetBill {
-    /// Only topics behind this one. Empty: from the first.
+    /// Only topics after this one. Empty: from the first.
     #[prost(string, tag = "1")]
     pub after: String,
 }
@@ -14,33 +15,33 @@ pub struct Bill {
     /// In the order of their names.
     #[prost(message, repeated, tag = "1")]
     pub rows: Vec<BillRow>,
-    /// There is more behind the last one.
+    /// Request another page.
     #[prost(bool, tag = "2")]
     pub more: bool,
-    /// Gateways that do not answer or are of an older version: their traffic and requests are missing.
+    /// Gateways that do not respond or run an older version: their traffic and requests are missing.
     #[prost(string, repeated, tag = "3")]
     pub silent: Vec<String>,
-    /// None: the gateway was given none.
+    /// None: the gateway has no prices configured.
     #[prost(message, optional, tag = "4")]
     pub prices: Option<Prices>,
-    /// The time that the pace was taken over: an hour, unless all gateways are younger.
+    /// The period over which rates were measured: an hour, unless all gateways started later.
     #[prost(uint64, tag = "5")]
     pub measured_seconds: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct BillRow {
-    /// Empty for requests that are no single topic's: to shared objects, for copies of groups, listings.
+    /// Empty for requests that belong to no single topic: shared objects, offset backups and listings.
     #[prost(string, tag = "1")]
     pub topic: String,
     #[prost(message, required, tag = "2")]
     pub amounts: Amounts,
 }
 
-/// What is stored now, and what passes in a month of 730 hours.
+/// Current sizes, and the traffic of a month of 730 hours.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Amounts {
-    /// All copies on bookies.
+    /// All replicas on bookies.
     #[prost(uint64, tag = "1")]
     pub disk_bytes: u64,
     /// After compression.

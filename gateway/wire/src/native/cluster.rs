@@ -1,4 +1,4 @@
-//! Calls about the cluster as a whole and its nodes. Any gateway answers.
+//! Requests about the cluster and its nodes. Any gateway serves them.
 
 use esker_types::ConditionInfo;
 
@@ -27,7 +27,7 @@ pub struct ClusterStatus {
     pub topics: u64,
     #[prost(uint64, tag = "8")]
     pub partitions: u64,
-    /// Partitions without an owner at the moment.
+    /// Partitions that currently have no leader.
     #[prost(uint64, tag = "9")]
     pub ownerless: u64,
     /// Bytes of segments on bookies, each counted once.
@@ -35,26 +35,26 @@ pub struct ClusterStatus {
     pub bookie_bytes: u64,
     #[prost(uint64, tag = "11")]
     pub object_bytes: u64,
-    /// Segments with fewer copies than their write quorum.
+    /// Under-replicated segments.
     #[prost(uint64, tag = "12")]
     pub degraded_segments: u64,
-    /// One line per thing that needs a person.
+    /// One line for each state that needs operator action.
     #[prost(string, repeated, tag = "13")]
     pub warnings: Vec<String>,
-    /// What needs a person, the worst first.
+    /// The conditions that need operator action, the most severe first.
     #[prost(message, repeated, tag = "14")]
     pub conditions: Vec<ConditionInfo>,
-    /// The gateway knows conditions: there are no others.
+    /// The gateway reports conditions, so the list is complete.
     #[prost(bool, tag = "15")]
     pub checked: bool,
 }
 
-/// `CALL_PLAN`: which partitions will move to another gateway, and why. The gateway asks the leader of the metadata quorum.
-/// Answered by [`esker_types::load::Plan`].
+/// `CALL_PLAN`: the planned partition moves and their reasons, from the metadata leader. The response is
+/// [`esker_types::load::Plan`].
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct GetPlan {}
 
-/// `CALL_CHECK`: what needs a person. The gateway asks all nodes, for a second each.
+/// `CALL_CHECK`: the conditions that need operator action. The gateway queries all nodes, with a timeout of 1 s.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Check {}
 
@@ -82,7 +82,7 @@ pub struct MetadataNodeStatus {
 }
 
 impl ClusterStatus {
-    /// What is to be said of nodes that don't answer, before that has lasted long enough for a condition.
+    /// Describes nodes that do not respond, before that has lasted long enough for a condition.
     pub fn silence(&self) -> Option<String> {
         let bookies = self.bookies.iter().filter(|bookie| bookie.state == "gone").map(|bookie| bookie.name.as_str());
         let gateways = self.gateways.iter().filter(|gateway| !gateway.live && !gateway.draining);
@@ -113,7 +113,7 @@ pub struct BookieStatus {
     /// Segments that name this bookie as a holder.
     #[prost(uint64, tag = "6")]
     pub segments: u64,
-    /// Bytes that it may use; 0 = it has not told yet, or the gateway is of an older version.
+    /// Bytes that it may use; 0 if it has not reported yet, or the gateway runs an older version.
     #[prost(uint64, tag = "7")]
     pub disk_total: u64,
     #[prost(uint64, tag = "8")]
@@ -121,7 +121,7 @@ pub struct BookieStatus {
     /// The newest `cluster.version` that it can handle.
     #[prost(uint32, tag = "9")]
     pub version: u32,
-    /// Until its disk is full, at this hour's pace. None: it does not fill, or nobody can tell yet.
+    /// Time until its disk is full, at the last hour's rate. None: usage is not growing, or the rate is unknown.
     #[prost(uint64, optional, tag = "10")]
     pub full_in_seconds: Option<u64>,
 }
@@ -140,10 +140,10 @@ pub struct GatewayStatus {
     pub live: bool,
     #[prost(bool, tag = "6")]
     pub draining: bool,
-    /// Partitions owned.
+    /// The number of partitions that it leads.
     #[prost(uint64, tag = "7")]
     pub partitions: u64,
-    /// `host:port` of the door for Kafka clients; empty if there is none.
+    /// `host:port` of the Kafka listener; empty if there is none.
     #[prost(string, tag = "8")]
     pub kafka: String,
     /// The newest `cluster.version` that it can handle.
@@ -151,8 +151,7 @@ pub struct GatewayStatus {
     pub version: u32,
 }
 
-/// `CALL_DRAIN_GATEWAY` and `CALL_DRAIN_BOOKIE`: take a node out of, or back into, placement. Answered by
-/// [`Drained`].
+/// `CALL_DRAIN_GATEWAY` and `CALL_DRAIN_BOOKIE`: start or cancel the drain of a node. The response is [`Drained`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DrainNode {
     /// Configured node name.
@@ -167,24 +166,24 @@ pub struct DrainNode {
 pub struct Drained {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// Partitions (of a gateway) or segments (of a bookie) that must leave before the node can be stopped without harm;
-    /// draining goes on by itself.
+    /// Partitions (of a gateway) or segments (of a bookie) that must move before the node can be stopped safely. The
+    /// drain continues automatically.
     #[prost(uint64, tag = "2")]
     pub remaining: u64,
     /// Of a bookie: the bytes of those.
     #[prost(uint64, tag = "3")]
     pub remaining_bytes: u64,
-    /// Of a bookie: how many of them can't leave, for want of another bookie that takes a copy.
+    /// Of a bookie: how many of them cannot move, because no other bookie can store a replica.
     #[prost(uint64, tag = "4")]
     pub stuck: u64,
-    /// Of a bookie: segments that are left with fewer copies than their topic wants, but with an ack quorum, for want of
-    /// bookies. They hold up nobody.
+    /// Of a bookie: segments that will be under-replicated for lack of bookies, but keep an ack quorum. They do not
+    /// block the drain.
     #[prost(uint64, tag = "5")]
     pub thin: u64,
 }
 
-/// `CALL_FORCE_CLOSE`: gives up what can't be read of a partition whose quorum is gone for good, records the lost
-/// range and lets it serve again. Loses data by design.
+/// `CALL_FORCE_CLOSE`: declares the unreadable records of a partition lost after its bookies were permanently lost, so
+/// that the partition is available again. This loses data.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ForceClose {
     #[prost(message, optional, tag = "1")]
@@ -198,14 +197,14 @@ pub struct ForceClose {
 pub struct ForceClosed {
     #[prost(uint32, tag = "1")]
     pub epoch: u32,
-    /// [from, to): the offsets that were given up.
+    /// [from, to): the offsets that were declared lost.
     #[prost(int64, tag = "2")]
     pub lost_from: i64,
     #[prost(int64, tag = "3")]
     pub lost_to: i64,
 }
 
-/// `CALL_PLAN_FORCE_CLOSE`: what [`ForceClose`] would give up now. Changes nothing. Answered by the partition's owner.
+/// `CALL_PLAN_FORCE_CLOSE`: what [`ForceClose`] would declare lost now. It changes nothing. Only the leader serves it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PlanForceClose {
     #[prost(message, optional, tag = "1")]
@@ -214,19 +213,19 @@ pub struct PlanForceClose {
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ForceClosePlan {
-    /// Where the open segment that can't be recovered begins: of what follows, that is kept which the members that live can
-    /// read. None: no open segment waits for anybody.
+    /// The first offset of the open segment that cannot be recovered. Later records are kept if a live bookie can read
+    /// them. None: no recovery is waiting for a bookie.
     #[prost(int64, optional, tag = "1")]
     pub open_from: Option<i64>,
-    /// Members of that segment that are silent or gone: what they alone have is given up.
+    /// The unreachable or lost bookies of that segment. Records that only they have are declared lost.
     #[prost(string, repeated, tag = "2")]
     pub open_missing: Vec<String>,
-    /// Offsets of closed segments that no bookie that lives has.
+    /// Offsets of closed segments that no live bookie has.
     #[prost(message, repeated, tag = "3")]
     pub closed: Vec<GivenUp>,
 }
 
-/// Offsets [from, to), and the bookies that would have to come back to save them.
+/// Offsets [from, to), and the bookies that hold them.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GivenUp {
     #[prost(int64, tag = "1")]
@@ -237,7 +236,7 @@ pub struct GivenUp {
     pub bookies: Vec<String>,
 }
 
-/// `CALL_FORGET_NODE`: takes a gateway or bookie that will not come back off all lists. Answered by `Done`.
+/// `CALL_FORGET_NODE`: removes a permanently lost gateway or bookie from the cluster. The response is `Done`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ForgetNode {
     /// Configured node name.

@@ -1,4 +1,4 @@
-//! `CALL_EVENTS`: what has happened lately. Any gateway answers, and asks all nodes.
+//! `CALL_EVENTS`: recent cluster events. Any gateway serves it, and queries all nodes.
 
 pub use esker_types::condition::EventInfo;
 

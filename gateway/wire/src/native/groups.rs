@@ -1,7 +1,7 @@
-//! Calls about consumer groups. A group's coordinator is the owner of one partition of [`GROUP_TOPIC`]; only it answers, and
-//! others say who it is as they do for any partition.
+//! Requests about consumer groups. A group's coordinator is the leader of one partition of [`GROUP_TOPIC`]. Other
+//! gateways redirect the client to it, as for any partition.
 
-/// The internal topic that holds the state of groups. Made when a Kafka client first asks for a coordinator.
+/// The internal topic that holds the state of groups. It is created when a client first looks up a coordinator.
 pub const GROUP_TOPIC: &str = "__consumer_offsets";
 
 /// The partition of [`GROUP_TOPIC`] that a group belongs to, as Kafka computes it: Java's `String.hashCode`, its sign bit
@@ -14,12 +14,12 @@ pub fn coordinating_partition(group: &str, partitions: u32) -> u32 {
     (hash & 0x7fff_ffff) % partitions
 }
 
-/// `CALL_LIST_GROUPS`: the groups of one partition of [`GROUP_TOPIC`]. Only its owner answers.
+/// `CALL_LIST_GROUPS`: the groups of one partition of [`GROUP_TOPIC`]. Only its leader serves it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ListGroups {
     #[prost(uint32, tag = "1")]
     pub partition: u32,
-    /// Only groups behind this one in the order of names; empty = from the first.
+    /// Only groups after this one, by name; empty = from the first.
     #[prost(string, tag = "2")]
     pub after: String,
 }
@@ -29,7 +29,7 @@ pub struct ListedGroups {
     /// In the order of names.
     #[prost(message, repeated, tag = "1")]
     pub groups: Vec<GroupInfo>,
-    /// There are more behind the last one.
+    /// Request another page.
     #[prost(bool, tag = "2")]
     pub more: bool,
 }
@@ -50,24 +50,23 @@ pub struct GroupInfo {
     /// In lists: how many members it has. None from gateways of older versions.
     #[prost(uint32, optional, tag = "5")]
     pub members: Option<u32>,
-    /// In lists: records behind the committed offsets of all its partitions. None: nothing is committed, or not measured yet.
+    /// In lists: the lag of all its partitions, in records. None: nothing is committed, or not measured yet.
     #[prost(uint64, optional, tag = "6")]
     pub lag_records: Option<u64>,
-    /// Since the oldest of them was written.
+    /// The age of the oldest of those records.
     #[prost(uint64, optional, tag = "7")]
     pub lag_seconds: Option<u64>,
 }
 
-/// `CALL_DESCRIBE_GROUP`. Only the coordinator answers. Members come first, then offsets; an answer that did not hold all of
-/// them is continued with the last ones in it.
+/// `CALL_DESCRIBE_GROUP`. Only the coordinator serves it. The response lists members, then offsets, in pages.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DescribeGroup {
     #[prost(string, tag = "1")]
     pub group: String,
-    /// Only members behind this one in the order of ids; empty = from the first.
+    /// Only members after this one, by id; empty = from the first.
     #[prost(string, tag = "2")]
     pub after_member: String,
-    /// Only offsets behind this one in the order of topics and partitions; absent = from the first.
+    /// Only offsets after this one, by topic and partition; absent = from the first.
     #[prost(message, optional, tag = "3")]
     pub after_offset: Option<GroupPartition>,
 }
@@ -100,14 +99,14 @@ pub struct GroupPartition {
 pub struct DescribedGroup {
     #[prost(message, optional, tag = "1")]
     pub group: Option<GroupInfo>,
-    /// Who assigns: the assignor that the members chose, or the coordinator's own. Empty before there is one.
+    /// The assignor that the members chose, or the coordinator's. Empty if there is none yet.
     #[prost(string, tag = "2")]
     pub assignor: String,
     #[prost(message, repeated, tag = "3")]
     pub members: Vec<GroupMember>,
     #[prost(message, repeated, tag = "4")]
     pub offsets: Vec<CommittedOffset>,
-    /// There is more: ask again, behind the last member and the last offset seen.
+    /// Request another page, after the last member and the last offset of this one.
     #[prost(bool, tag = "5")]
     pub more: bool,
 }
@@ -131,7 +130,7 @@ pub struct GroupMember {
     pub assigned_count: u32,
 }
 
-/// Partitions of one member in an answer: an answer must fit a frame.
+/// The most partitions of one member in a response, which must fit a frame.
 pub const ASSIGNED_MAX: usize = 20_000;
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -148,7 +147,7 @@ pub struct CommittedOffset {
     pub topic: String,
     #[prost(int32, tag = "2")]
     pub partition: i32,
-    /// Where the group goes on: one behind the last record that it is done with.
+    /// The committed offset: that of the next record to consume.
     #[prost(int64, tag = "3")]
     pub offset: i64,
     /// -1 = not known.
@@ -158,8 +157,8 @@ pub struct CommittedOffset {
     pub metadata: String,
 }
 
-/// `CALL_RESET_OFFSETS`: sets a group's offsets, all of them or none. Only the coordinator answers, and only while the group
-/// has no members. A group that does not exist comes into being. Answered by [`super::Done`].
+/// `CALL_RESET_OFFSETS`: sets a group's offsets atomically, and creates the group if necessary. Only the coordinator
+/// serves it, and only while the group has no members. The response is [`super::Done`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ResetOffsets {
     #[prost(string, tag = "1")]
@@ -183,24 +182,24 @@ impl DeleteGroup {
     }
 }
 
-/// `CALL_GROUP_BEAT`: a member of a group with the consumer protocol (KIP-848) joins, lives on or leaves. It says all
-/// of itself each time, so that an answer that was lost costs nothing. Only the coordinator answers.
+/// `CALL_GROUP_BEAT`: the heartbeat of the consumer protocol (KIP-848), which also joins and leaves. It holds the
+/// member's whole state, so a lost response is harmless. Only the coordinator serves it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GroupBeat {
     #[prost(string, tag = "1")]
     pub group: String,
-    /// Chosen by the member, unique for ever: 32 hexadecimal digits of chance, say.
+    /// Chosen by the member and never reused, for example 32 random hexadecimal digits.
     #[prost(string, tag = "2")]
     pub member: String,
-    /// As last answered; 0 = joins, -1 = leaves.
+    /// From the last response; 0 = join, -1 = leave.
     #[prost(int32, tag = "3")]
     pub epoch: i32,
     #[prost(string, repeated, tag = "4")]
     pub topics: Vec<String>,
-    /// Partitions that it reads. Another member gets one only when nobody holds it any more.
+    /// The partitions that it consumes. A partition is reassigned only after its member has released it.
     #[prost(message, repeated, tag = "5")]
     pub held: Vec<AssignedTopic>,
-    /// How long it may take to let partitions go, in milliseconds.
+    /// The rebalance timeout: the time to release partitions, in milliseconds.
     #[prost(uint32, tag = "6")]
     pub rebalance_ms: u32,
 }
@@ -217,8 +216,8 @@ pub struct GroupBeaten {
     pub assigned: Vec<AssignedTopic>,
 }
 
-/// `CALL_COMMIT_OFFSETS`: how far a member has come. Only the coordinator answers, with [`super::Done`], and only to a
-/// member of that epoch: who was taken for dead can't set back those who read on.
+/// `CALL_COMMIT_OFFSETS`. Only the coordinator serves it, with [`super::Done`]. It requires the member's current epoch,
+/// so a member that was removed cannot overwrite newer offsets.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CommitOffsets {
     #[prost(string, tag = "1")]

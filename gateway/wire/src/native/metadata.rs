@@ -1,4 +1,4 @@
-//! The map of the cluster: gateways, topics, partitions and their owners. Any gateway answers, from its own copy.
+//! Cluster metadata: gateways, topics, partitions and their leaders. Any gateway serves it from its local copy.
 
 use super::KeyValue;
 
@@ -6,21 +6,21 @@ use super::KeyValue;
 /// only their leaders, and requires no ACL.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GetMetadata {
-    /// Names asked for; empty = all topics.
+    /// The topics to describe; empty = all.
     #[prost(string, repeated, tag = "1")]
     pub topics: Vec<String>,
     /// All topics: internal ones too.
     #[prost(bool, tag = "2")]
     pub internal: bool,
-    /// Continues an answer that did not fit: [`Metadata::next`] of it.
+    /// The [`Metadata::next`] of the previous page.
     #[prost(message, optional, tag = "3")]
     pub from: Option<MetadataCursor>,
-    /// Wait (at most 1 s) until the gateway's copy has reached this revision; 0 = answer at once.
+    /// Wait (at most 1 s) until the gateway's copy has reached this revision; 0 = respond at once.
     #[prost(uint64, tag = "4")]
     pub revision_min: u64,
 }
 
-/// First partition of the next part of the answer. Topics come in the order of their names.
+/// The first partition of the next page. Topics are sorted by name.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct MetadataCursor {
     #[prost(string, tag = "1")]
@@ -40,7 +40,7 @@ pub struct Metadata {
     pub gateways: Vec<GatewayInfo>,
     #[prost(message, repeated, tag = "4")]
     pub topics: Vec<TopicInfo>,
-    /// Set if there is more: a gateway stops at about 512 KiB. A topic may be split over two answers.
+    /// Set if there is another page. A page has about 512 KiB, and can end inside a topic.
     #[prost(message, optional, tag = "5")]
     pub next: Option<MetadataCursor>,
 }
@@ -51,7 +51,7 @@ pub struct GatewayInfo {
     pub id: u64,
     #[prost(string, tag = "2")]
     pub name: String,
-    /// `host:port` of its QUIC door, in order of preference.
+    /// `host:port` of its native listener, in order of preference.
     #[prost(string, repeated, tag = "3")]
     pub addresses: Vec<String>,
     #[prost(string, tag = "4")]
@@ -80,7 +80,7 @@ pub struct TopicInfo {
     /// DescribeConfigs permission on the topic. With the Write permission alone: only `max.message.bytes`.
     #[prost(message, repeated, tag = "6")]
     pub settings: Vec<KeyValue>,
-    /// For a name asked for: `UnknownTopic`, `InvalidTopicName` or `NotAuthorized`; 0 = none.
+    /// For a requested name: `UnknownTopic`, `InvalidTopicName` or `NotAuthorized`; 0 = none.
     #[prost(uint32, tag = "7")]
     pub error: u32,
 }
@@ -94,7 +94,7 @@ pub struct PartitionInfo {
     pub id: u64,
     #[prost(uint32, tag = "3")]
     pub epoch: u32,
-    /// Gateway id of the owner, 0 = nobody at the moment.
+    /// The gateway id of the leader; 0 = none.
     #[prost(uint64, tag = "4")]
     pub owner: u64,
     #[prost(int64, tag = "5")]

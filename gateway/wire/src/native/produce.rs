@@ -2,8 +2,7 @@
 
 use super::PartitionName;
 
-/// `PRODUCE_OPEN`, the first frame of the stream. Answered by [`ProduceOpened`], or by an error, after which the
-/// stream is over.
+/// `PRODUCE_OPEN`, the first frame of the stream. The response is [`ProduceOpened`], or an error that ends the stream.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ProduceOpen {
     #[prost(message, optional, tag = "1")]
@@ -17,7 +16,7 @@ pub struct ProduceOpen {
 pub struct ProduceOpened {
     #[prost(bytes = "vec", tag = "1")]
     pub topic_id: Vec<u8>,
-    /// Epoch of the partition under which this gateway owns it.
+    /// The partition's leader epoch.
     #[prost(uint32, tag = "2")]
     pub epoch: u32,
     /// Largest record batch that the topic takes, in bytes (`max.message.bytes`).
@@ -28,12 +27,12 @@ pub struct ProduceOpened {
     pub window_bytes: u32,
 }
 
-/// `PRODUCE`: the payload is exactly one record batch v2. The frame's request id comes back in the answer; a request
-/// id of 0 asks for no answer at all (`acks=0`): an error then shows only as the end of the stream.
+/// `PRODUCE`: the payload is exactly one record batch v2. The response repeats the frame's request id. Request id 0
+/// gets no response (`acks=0`), and an error then only ends the stream.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Produce {}
 
-/// Answer to `PRODUCE`: the batch is fsynced on an ack quorum of bookies.
+/// The response to `PRODUCE`: the batch is fsynced on an ack quorum of bookies.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Produced {
     /// Offset of the batch's first record; for a repeated batch the one that it got the first time.
@@ -49,7 +48,7 @@ pub struct Produced {
     pub duplicate: bool,
 }
 
-/// `CALL_INIT_PRODUCER`: asks for a producer id. Any gateway answers.
+/// `CALL_INIT_PRODUCER`: requests a producer id. Any gateway serves it.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct InitProducer {
     /// An id given out before, to raise its epoch; 0 = a new one.

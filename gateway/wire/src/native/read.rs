@@ -16,13 +16,13 @@ pub enum Position {
     /// The log start.
     #[prost(bool, tag = "12")]
     Earliest(bool),
-    /// The high watermark: only what is still to come.
+    /// The high watermark: only records that are produced later.
     #[prost(bool, tag = "13")]
     Latest(bool),
 }
 
-/// `READ_OPEN`, the first and only frame from the client. Answered by [`ReadOpened`] or by an error, then `READ_BATCHES`
-/// frames with the same request id until an error frame or the end of the stream.
+/// `READ_OPEN`, the client's only frame. The response is [`ReadOpened`] or an error. `READ_BATCHES` frames with the
+/// same request id follow, until an error frame or the end of the stream.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReadOpen {
     #[prost(message, optional, tag = "1")]
@@ -36,19 +36,19 @@ pub struct ReadOpen {
     /// Payload of one push at most, unless a single batch is larger. 0 = the gateway's choice (1 MiB).
     #[prost(uint32, tag = "3")]
     pub push_bytes_max: u32,
-    /// Go on behind a range that was lost for good; it is then told in [`ReadBatches::lost`].
+    /// Continue after a permanently lost range, and report it in [`ReadBatches::lost`].
     /// Otherwise such a range ends the stream with `DataLoss`.
     #[prost(bool, tag = "4")]
     pub skip_lost: bool,
-    /// Serve what is closed of the partition, even if another gateway owns it. The stream then ends with `NotOwner` where
-    /// that ends; the owner has the rest, and only it knows the high watermark.
+    /// Serve the partition's closed segments even if another gateway leads it. After them the stream ends with
+    /// `NotOwner`: only the leader has the rest, and knows the high watermark.
     #[prost(bool, tag = "5")]
     pub any_gateway: bool,
-    /// The client knows of transactions: it passes over markers, and over what [`ReadBatches::aborted`] names. Without this the
-    /// stream ends with `UnsupportedVersion` where the first transaction begins.
+    /// The client supports transactions: it skips markers and the records in [`ReadBatches::aborted`]. Otherwise the
+    /// stream ends with `UnsupportedVersion` at the first transaction.
     #[prost(bool, tag = "6")]
     pub transactions: bool,
-    /// Only what is decided, with the end of that in place of the high watermark. Needs `transactions`.
+    /// `read_committed`: the last stable offset replaces the high watermark. Requires `transactions`.
     #[prost(bool, tag = "7")]
     pub committed: bool,
 }
@@ -59,37 +59,37 @@ pub struct ReadOpened {
     pub topic_id: Vec<u8>,
     #[prost(uint32, tag = "2")]
     pub epoch: u32,
-    /// The offset at which reading begins: what a time, the log start or the end stood for.
+    /// The offset to which the start position was resolved.
     #[prost(int64, tag = "3")]
     pub start_offset: i64,
     #[prost(int64, tag = "4")]
     pub log_start: i64,
-    /// Offset behind the last readable record, exclusive.
+    /// The offset after the last readable record.
     #[prost(int64, tag = "5")]
     pub high_watermark: i64,
 }
 
 /// `READ_BATCHES`, pushed: the payload is zero or more whole record batches in offset order. The first batch of a
-/// stream may begin before the start offset; the client trims. A push without payload only tells the watermarks.
+/// stream may begin before the start offset; the client trims. A push without payload only reports the watermarks.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ReadBatches {
     #[prost(int64, tag = "1")]
     pub high_watermark: i64,
     #[prost(int64, tag = "2")]
     pub log_start: i64,
-    /// Offset behind the last record that no open transaction can hide, exclusive.
+    /// The last stable offset: no record before it belongs to an open transaction.
     #[prost(int64, tag = "3")]
     pub last_stable: i64,
-    /// Where the client continues after a reconnect: the offset behind this push, exclusive.
+    /// The offset after this push, where the client continues after a reconnect.
     #[prost(int64, tag = "4")]
     pub next_offset: i64,
-    /// A range directly before the payload that was lost for good, only with `skip_lost`.
+    /// A permanently lost range directly before the payload; only with `skip_lost`.
     #[prost(message, optional, tag = "5")]
     pub lost: Option<OffsetRange>,
-    /// Transactions in the payload that were taken back, for readers of committed records.
+    /// The aborted transactions in the payload, for `read_committed`.
     #[prost(message, repeated, tag = "6")]
     pub aborted: Vec<AbortedTransaction>,
-    /// Compaction has been there: offsets without a record may be missing in the payload.
+    /// The payload is compacted, so offsets can be missing.
     #[prost(bool, tag = "7")]
     pub compacted: bool,
 }
@@ -120,7 +120,7 @@ pub struct OffsetRange {
     pub to: i64,
 }
 
-/// `CALL_LIST_OFFSETS`: turns a position into an offset. Only the owner answers.
+/// `CALL_LIST_OFFSETS`: resolves a position to an offset. Only the leader serves it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ListOffsets {
     #[prost(message, optional, tag = "1")]
@@ -187,7 +187,8 @@ impl LogOffsets {
     }
 }
 
-/// `CALL_LOCATE`: where closed segments lie in the bucket, for a client that may read there by itself. Any gateway answers.
+/// `CALL_LOCATE`: the location of closed segments in the bucket, for a client that reads them directly. Any gateway
+/// serves it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Locate {
     #[prost(message, optional, tag = "1")]
@@ -204,10 +205,10 @@ pub struct Located {
     pub topic_id: Vec<u8>,
     #[prost(uint64, tag = "3")]
     pub partition_id: u64,
-    /// Some that follow each other without a gap; the first holds the offset asked for. Empty: read it from a gateway.
+    /// Consecutive segments; the first holds the requested offset. Empty: read it from a gateway.
     #[prost(message, repeated, tag = "4")]
     pub segments: Vec<StoredSegment>,
-    /// The offset asked for was lost for good, with all of this range.
+    /// The permanently lost range that contains the requested offset.
     #[prost(message, optional, tag = "5")]
     pub lost: Option<OffsetRange>,
 }

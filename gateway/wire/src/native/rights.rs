@@ -1,6 +1,6 @@
-//! Users, their passwords, and rules on who may do what. Kinds and operations are Kafka's numbers.
+//! Users, passwords, ACLs and quotas. Resource types and operations have Kafka's numbers.
 
-/// `LOGIN`: the next token of an exchange. The first one says which mechanism it is of.
+/// `LOGIN`: the next token of a SASL exchange. The first one names the mechanism.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Login {
     /// One of those in the gateway's Hello.
@@ -14,15 +14,15 @@ pub struct Login {
 pub struct LoginAnswer {
     #[prost(bytes = "vec", tag = "1")]
     pub token: Vec<u8>,
-    /// The client is in.
+    /// Authentication has succeeded.
     #[prost(bool, tag = "2")]
     pub done: bool,
-    /// It must log in again within this time, on the same stream. 0: never.
+    /// The client must reauthenticate within this time, on the same stream. 0: never.
     #[prost(uint64, tag = "3")]
     pub lifetime_ms: u64,
 }
 
-/// `CALL_ALTER_USER`: makes a user or changes one. Answered by `Done`.
+/// `CALL_ALTER_USER`: creates or changes a user. The response is `Done`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct AlterUser {
     #[prost(string, tag = "1")]
@@ -31,18 +31,18 @@ pub struct AlterUser {
     pub admin: Option<bool>,
     #[prost(bool, optional, tag = "3")]
     pub disabled: Option<bool>,
-    /// In place of those that are there.
+    /// Replace the user's credentials.
     #[prost(message, repeated, tag = "4")]
     pub credentials: Vec<UserCredential>,
-    /// Ends what the user has open.
+    /// Closes the user's connections.
     #[prost(bool, tag = "5")]
     pub log_out: bool,
     #[prost(bool, tag = "6")]
     pub delete: bool,
-    /// Empty: nobody's any more.
+    /// Empty: no tenant.
     #[prost(string, optional, tag = "7")]
     pub tenant: Option<String>,
-    /// In place of those it had.
+    /// Replaces the user's groups.
     #[prost(message, optional, tag = "8")]
     pub groups: Option<GroupNames>,
 }
@@ -53,7 +53,7 @@ pub struct GroupNames {
     pub names: Vec<String>,
 }
 
-/// What proves a password by SCRAM.
+/// A SCRAM verifier.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct UserCredential {
     /// 1 = SCRAM-SHA-256, 2 = SCRAM-SHA-512.
@@ -72,7 +72,7 @@ pub struct UserCredential {
 /// `CALL_LIST_USERS`, in pages.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ListUsers {
-    /// Go on behind this name.
+    /// Only users after this name.
     #[prost(string, tag = "1")]
     pub after: String,
 }
@@ -93,7 +93,7 @@ pub struct UserInfo {
     pub admin: bool,
     #[prost(bool, tag = "3")]
     pub disabled: bool,
-    /// By which the user logs in.
+    /// The SASL mechanisms for which the user has a credential.
     #[prost(string, repeated, tag = "4")]
     pub mechanisms: Vec<String>,
     #[prost(string, tag = "5")]
@@ -102,7 +102,7 @@ pub struct UserInfo {
     pub groups: Vec<String>,
 }
 
-/// A rule.
+/// An ACL.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct AclInfo {
     #[prost(uint32, tag = "1")]
@@ -121,14 +121,15 @@ pub struct AclInfo {
     pub permission: u32,
 }
 
-/// `CALL_CREATE_ACLS`: all of them or, if one can't be, none that follows it. Answered by `Done`.
+/// `CALL_CREATE_ACLS`: creates ACLs in order, and stops at the first that is rejected. The response is `Done`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CreateAcls {
     #[prost(message, repeated, tag = "1")]
     pub acls: Vec<AclInfo>,
 }
 
-/// `CALL_LIST_ACLS`, in pages, and `CALL_DELETE_ACLS`: rules that have all that is given. Both are answered by `ListedAcls`.
+/// `CALL_LIST_ACLS`, in pages, and `CALL_DELETE_ACLS`: the ACLs that match every field that is set. The response is
+/// `ListedAcls`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct FilterAcls {
     #[prost(uint32, optional, tag = "1")]
@@ -141,7 +142,7 @@ pub struct FilterAcls {
     pub principal: Option<String>,
     #[prost(uint32, optional, tag = "5")]
     pub operation: Option<u32>,
-    /// Of a list: how many to pass over.
+    /// When listing: the number of ACLs to skip.
     #[prost(uint32, tag = "6")]
     pub skip: u32,
 }
@@ -154,8 +155,8 @@ pub struct ListedAcls {
     pub more: bool,
 }
 
-/// What somebody may use up in a second, in each gateway. Names that are not given do not matter; an empty one means all those who
-/// have no quota of their own.
+/// Rate limits, per gateway. A name that is not set matches every client. An empty name is the default, for those
+/// without a quota of their own.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct QuotaInfo {
     #[prost(string, optional, tag = "1")]
@@ -176,12 +177,12 @@ pub struct QuotaRate {
     /// As Kafka names it: `producer_byte_rate` and the like.
     #[prost(string, tag = "1")]
     pub key: String,
-    /// None: not bounded any more.
+    /// None removes the limit.
     #[prost(double, optional, tag = "2")]
     pub rate: Option<f64>,
 }
 
-/// `CALL_ALTER_QUOTA`, answered by `Done`.
+/// `CALL_ALTER_QUOTA`. The response is `Done`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AlterQuota {
     #[prost(message, optional, tag = "1")]
@@ -191,7 +192,7 @@ pub struct AlterQuota {
 /// `CALL_LIST_QUOTAS`, in pages.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ListQuotas {
-    /// How many to pass over.
+    /// The number of quotas to skip.
     #[prost(uint32, tag = "1")]
     pub skip: u32,
 }

@@ -1,24 +1,24 @@
-//! Calls of a transactional producer. A transactional id's coordinator is the owner of one partition of [`TRANSACTION_TOPIC`], by
-//! the same hash as for groups; only it answers, and others say who it is as they do for any partition.
+//! Requests of a transactional producer. The coordinator of a transactional id is the leader of one partition of
+//! [`TRANSACTION_TOPIC`], by the same hash as for groups. Other gateways redirect the client to it.
 
 use super::CommitOffsets;
 
-/// The internal topic that holds the state of transactions. Made when somebody first asks for a coordinator.
+/// The internal topic that holds the state of transactions. It is created when a client first looks up a coordinator.
 pub const TRANSACTION_TOPIC: &str = "__transaction_state";
 
-/// `CALL_INIT_TRANSACTIONS`: takes a transactional id over. Whoever had it before is shut out, and what that one left open is taken
-/// back. Answered by [`super::InitializedProducer`].
+/// `CALL_INIT_TRANSACTIONS`: fences the previous producer of a transactional id, and aborts its open transaction. The
+/// response is [`super::InitializedProducer`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct InitTransactions {
     #[prost(string, tag = "1")]
     pub transactional_id: String,
-    /// A transaction that is open for longer is taken back.
+    /// A transaction that is open for longer is aborted.
     #[prost(uint32, tag = "2")]
     pub timeout_ms: u32,
 }
 
-/// `CALL_END_TRANSACTION`. Answered by [`super::InitializedProducer`]: the producer goes on under that id and epoch. Asked again, it
-/// gives the same answer.
+/// `CALL_END_TRANSACTION`, which is idempotent. The response is [`super::InitializedProducer`], with the id and epoch
+/// for the next transaction.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct EndTransaction {
     #[prost(string, tag = "1")]
@@ -31,7 +31,7 @@ pub struct EndTransaction {
     pub commit: bool,
 }
 
-/// `CALL_COMMIT_IN_TRANSACTION`: offsets that count if and when the transaction commits. The group's coordinator answers, with
+/// `CALL_COMMIT_IN_TRANSACTION`: offsets that are committed with the transaction. The group's coordinator responds with
 /// [`super::Done`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CommitInTransaction {

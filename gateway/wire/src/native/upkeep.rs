@@ -1,23 +1,23 @@
-//! Calls that change what a cluster is made of: disks, members of the metadata quorum, the version of its formats.
+//! Requests that replace disks, change the members of the metadata quorum, and raise the cluster version.
 
 pub use esker_types::voter::QuorumMember;
 
-/// `CALL_REPLACE_BOOKIE`: the disk of a bookie that is down is gone for good. It may start with an empty one then, once, and never
-/// again with the old one. Answered by [`super::Done`].
+/// `CALL_REPLACE_BOOKIE`: declares the disk of a stopped bookie permanently lost. The bookie can then start once with
+/// an empty disk, and never again with the old one. The response is [`super::Done`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ReplaceBookie {
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Also if it may have records that fewer others have than an ack quorum.
+    /// Also if that can leave records with fewer replicas than the ack quorum.
     #[prost(bool, tag = "2")]
     pub force: bool,
 }
 
-/// `CALL_LIST_VOTERS`, answered by [`ListedVoters`] like the next two.
+/// `CALL_LIST_VOTERS`. The response is [`ListedVoters`], as for adding and removing a voter.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ListVoters {}
 
-/// `CALL_ADD_VOTER`: answered when the node has caught up and votes.
+/// `CALL_ADD_VOTER`: responds when the node has caught up and votes.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct AddVoter {
     /// Internal address of a metadata node that runs and has no data.
@@ -39,10 +39,10 @@ pub struct ListedVoters {
     pub members: Vec<QuorumMember>,
 }
 
-/// `CALL_FINALIZE`: the cluster writes the newest formats that the gateway knows, if all nodes know them.
+/// `CALL_FINALIZE`: raises the cluster version to the gateway's newest one, if all nodes support it.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Finalize {
-    /// This one at least, so that a gateway that was not upgraded does not call it done.
+    /// The lowest acceptable version, so that a gateway that was not upgraded does not report success.
     #[prost(uint32, tag = "1")]
     pub version_min: u32,
 }
