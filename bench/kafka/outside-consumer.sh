@@ -24,4 +24,4 @@ cargo build --quiet --target-dir "$folder/target"
 
 ESKER_RUST_CONSUMER=$folder/target/debug/consumer \
     "$root/bench/kafka/run" "$esker" --cluster "$(dirname "$esker")/esker-bench" --only rust | tee "$folder/log"
-grep -q '^PASS.*the Rust consumer shares a group' "$folder/log" || { echo "the scenario did not run" >&2; exit 1; }
+grep -q '^ok  *the Rust consumer shares a group' "$folder/log" || { echo "the scenario did not run" >&2; exit 1; }
