@@ -225,7 +225,7 @@ pub struct Output {
 }
 
 #[derive(Args)]
-#[command(after_help = "Example: esker console          (then open http://127.0.0.1:8084)")]
+#[command(after_help = "Example: esker console          # then open http://127.0.0.1:8084")]
 pub struct Console {
     /// Listen address. On loopback, every local user acts with your permissions
     #[arg(long, default_value = "127.0.0.1:8084")]
