@@ -2,10 +2,12 @@
 //
 //     cp deploy/demo/console-picture.mjs target/console-test      # deploy/test/console installs playwright-core there
 //     node target/console-test/console-picture.mjs http://127.0.0.1:8084/ /usr/bin/chromium > deploy/docs/console.svg
+//
+// Open the page once a minute earlier, so that its charts have samples.
 import { chromium } from "playwright-core";
 
 const [url, executablePath] = process.argv.slice(2);
-const WIDTH = 1200;
+const WIDTH = 1280;
 
 // Runs in the page.
 async function draw(width) {
@@ -54,7 +56,7 @@ async function draw(width) {
     const copies = [copy, ...copy.querySelectorAll("*")];
     [element, ...element.querySelectorAll("*")].forEach((original, index) => {
       const style = getComputedStyle(original);
-      for (const name of ["fill", "stroke", "stroke-width", "stroke-dasharray", "stroke-linecap", "opacity"]) {
+      for (const name of ["fill", "stroke", "stroke-width", "stroke-dasharray", "stroke-linecap", "opacity", "vector-effect", "overflow"]) {
         copies[index].setAttribute(name, style.getPropertyValue(name));
       }
       copies[index].removeAttribute("class");
@@ -66,7 +68,7 @@ async function draw(width) {
   function walk(element) {
     const [rect, style] = [element.getBoundingClientRect(), getComputedStyle(element)];
     const hidden = style.display !== "contents" && (rect.width <= 1 || rect.bottom <= 0 || rect.right <= 0);
-    if (hidden || style.visibility === "hidden") return "";
+    if (hidden || style.visibility === "hidden" || element.matches("details:not([open]) > :not(summary)")) return "";
     if (element instanceof SVGSVGElement) return drawing(element, rect);
     if (element instanceof HTMLImageElement) {
       const href = `data:image/svg+xml,${encodeURIComponent(images.get(element))}`;
@@ -85,5 +87,8 @@ async function draw(width) {
 const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-background-networking", "--disable-component-update"] });
 const page = await browser.newPage({ viewport: { width: WIDTH, height: 400 }, colorScheme: "light", reducedMotion: "reduce" });
 await page.goto(url, { timeout: 120_000 });
+// The sidebar is as high as the window.
+const height = await page.evaluate(() => Math.ceil(document.querySelector("main").getBoundingClientRect().bottom) + 20);
+await page.setViewportSize({ width: WIDTH, height });
 process.stdout.write(await page.evaluate(draw, WIDTH));
 await browser.close();

@@ -73,6 +73,8 @@ await proof.close();
 
 for (const colorScheme of ["light", "dark"]) {
   for (const width of [1280, 390]) {
+    // A quick run has each theme and each width once.
+    if (!folder && !process.env.ESKER_LONG && (colorScheme === "dark") !== (width === 390)) continue;
     const context = await open({ colorScheme, viewport: { width, height: 844 } });
     const page = await context.newPage();
     for (const [name, path] of Object.entries(PAGES)) {

@@ -67,7 +67,8 @@ if (parts.length > 0) {
     show();
   });
   show();
-  document.getElementById("health").after(button);
+  // On a page with a form, only the health line changes.
+  if (!document.body.dataset.from) document.getElementById("health").after(button);
   document.querySelector("main").before(line);
   setInterval(() => {
     if (paused || asking || document.hidden) return;

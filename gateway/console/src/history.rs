@@ -106,7 +106,9 @@ impl History {
 /// Runs until the session ends or its charts are no longer shown. A failed request leaves a gap.
 async fn sample(history: Weak<History>, admin: Admin) {
     for round in 0.. {
-        let (usage, groups) = tokio::join!(admin.usage(UsageBy::Topic, false), admin.list_groups());
+        // Listing groups makes the coordinators measure the lag that usage reports.
+        let groups = admin.list_groups().await;
+        let usage = admin.usage(UsageBy::Topic, false).await;
         let Some(history) = history.upgrade() else { return };
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
         if let Ok(usage) = usage {

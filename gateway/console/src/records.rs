@@ -48,27 +48,32 @@ pub async fn read(client: &Client, topic: &str, partition: u32, at: At, count: u
     let start = if let At::From(start) = at { start } else { Start::Latest };
     let ends = client.admin().log_offsets(topic, partition, start).await?;
     let count = count.clamp(1, RECORDS_MAX);
+    // Records after the last stable offset belong to open transactions, and a read would wait for them.
+    let mut stable = ends.clone();
+    if ends.log_start < ends.high_watermark {
+        let mut reader = client.reader(topic, partition, Start::Latest);
+        timeout_at(deadline, reader.open()).await.map_err(late)??;
+        stable.high_watermark = reader.high_watermark().min(ends.high_watermark);
+        stable.lost.retain(|lost| lost.to <= stable.high_watermark);
+    }
     let from = match at {
-        At::Newest => ends.before_end(count as i64),
+        At::Newest => stable.before_end(count as i64),
         At::From(_) => ends.offset,
     };
     let from = from.clamp(ends.log_start.min(ends.high_watermark), ends.high_watermark);
     let (log_start, end) = (ends.log_start, ends.high_watermark);
     let mut page = Page { log_start, end, next: from, records: Vec::new(), _turn: turn };
-    if from >= ends.high_watermark {
+    if from >= stable.high_watermark {
         return Ok(page);
     }
     let config = ReaderConfig {
-        end: Some(ends.high_watermark),
+        end: Some(stable.high_watermark),
         skip_lost: true,
         push_bytes: 64 << 10,
         decode: DecodeLimits { bytes_max: DECODED_MAX },
         ..ReaderConfig::new(Start::Offset(from))
     };
     let mut reader = client.reader_with(topic, partition, config);
-    timeout_at(deadline, reader.open()).await.map_err(late)??;
-    // What comes behind this waits for a transaction, and so would we.
-    reader.set_end(Some(reader.high_watermark().min(ends.high_watermark)));
     let mut bytes = 0;
     loop {
         let fetched = match timeout_at(deadline, reader.next()).await {

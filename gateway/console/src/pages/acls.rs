@@ -12,7 +12,7 @@ use crate::text::link;
 use crate::trouble::Trouble;
 
 static COLUMNS: [&str; 6] = ["Principal", "Permission", "Operation", "Resource", "Host", "Action"];
-const PRINCIPAL: &str = "User:NAME, Group:NAME or Tenant:NAME. User:* is every user.";
+const PRINCIPAL: &str = "User:NAME, Group:NAME, Tenant:NAME or User:*";
 const PATTERN: &str = "A trailing * matches a prefix.";
 
 /// The native API selects ACLs by these fields, but not by host or permission.

@@ -46,12 +46,7 @@ async fn creation(caller: &Caller) -> Sheet {
 pub async fn create(caller: Caller, Extension(form): Extension<Form>) -> Result<Response, Trouble> {
     let created = async {
         let partitions = if form.is_on("partitions") { partition_count(&form)? } else { 0 };
-        let mut configs = changed_configs(&form);
-        for line in form.text("configs").lines().map(str::trim).filter(|line| !line.is_empty()) {
-            let (key, value) =
-                line.split_once('=').ok_or_else(|| Trouble::bad(format!("{line:?} is not KEY=VALUE")))?;
-            configs.push((key.trim(), with_units(key.trim(), value.trim())));
-        }
+        let configs = changed_configs(&form)?;
         let configs: Vec<(&str, &str)> = configs.iter().map(|(key, value)| (*key, value.as_str())).collect();
         Ok::<_, Trouble>(caller.link.client.admin().create_topic(form.text("name"), partitions, &configs).await?)
     };
@@ -91,8 +86,9 @@ async fn settings(caller: &Caller, topic: &str) -> Result<Sheet, Trouble> {
         });
         let intro = "Clear a value to restore its default. Times and sizes accept units, such as 7d or 1GiB. A shorter \
                      retention deletes records permanently.";
+        let other = Field::area("configs", "Other configs").hint("One KEY=VALUE per line.");
         let panel = Panel::new("Configs", format!("{path}/settings"), "Save configs");
-        sheet = sheet.panel(panel.intro(intro).in_rows().fields(fields));
+        sheet = sheet.panel(panel.intro(intro).in_rows().fields(fields).fields([other]));
     }
     let count = Field::text("partitions", "Partition count").value(described.partition_count.to_string()).required();
     let partitions = Panel::new("Partitions", format!("{path}/partitions"), "Add partitions")
@@ -110,7 +106,10 @@ pub async fn configure(
     Path(topic): Path<String>,
     Extension(form): Extension<Form>,
 ) -> Result<Response, Trouble> {
-    let configs = changed_configs(&form);
+    let configs = match changed_configs(&form) {
+        Ok(configs) => configs,
+        Err(trouble) => return rejected(trouble, &form, settings(&caller, &topic)).await,
+    };
     if configs.is_empty() {
         return Ok(back(&topic, "unchanged"));
     }
@@ -165,11 +164,17 @@ fn partition_count(form: &Form) -> Result<u32, Trouble> {
     count.ok_or_else(|| Trouble::bad(format!("the partition count must be a whole number from 1, not {text:?}")))
 }
 
-fn changed_configs(form: &Form) -> Vec<(&str, String)> {
+/// The edited fields, then the lines of "Other configs".
+fn changed_configs(form: &Form) -> Result<Vec<(&str, String)>, Trouble> {
     // More than a topic has, and few enough to look each one up.
     let names = form.pairs().filter(|(name, _)| name.starts_with(CONFIG)).take(200);
-    let changed = names.filter_map(|(name, _)| Some((&name[CONFIG.len()..], form.changed(name)?)));
-    changed.map(|(key, value)| (key, with_units(key, value))).collect()
+    let mut changed: Vec<_> =
+        names.filter_map(|(name, _)| Some((&name[CONFIG.len()..], form.changed(name)?))).collect();
+    for line in form.text("configs").lines().map(str::trim).filter(|line| !line.is_empty()) {
+        let (key, value) = line.split_once('=').ok_or_else(|| Trouble::bad(format!("{line:?} is not KEY=VALUE")))?;
+        changed.push((key.trim(), value.trim()));
+    }
+    Ok(changed.into_iter().map(|(key, value)| (key, with_units(key, value))).collect())
 }
 
 /// Converts `7d` and `1GiB` to the plain numbers of topic configs. The gateway validates everything else.

@@ -171,10 +171,10 @@ async fn pick(admin: &Admin, topic: &TopicInfo, index: u32, gateways: &[GatewayI
 }
 
 impl Picked {
-    /// Where the drawing begins and ends.
-    fn span(&self) -> Option<(i64, i64)> {
+    /// Where the drawing begins and ends. Only its leader knows the end of an open segment.
+    fn span(&self) -> Option<(i64, String)> {
         let (first, last) = (self.segments.first()?, self.segments.last()?);
-        Some((first.base_offset, last.end_offset.max(last.base_offset)))
+        Some((first.base_offset, if last.end_offset < 0 { "newest".to_owned() } else { number(last.end_offset) }))
     }
 
     fn has_lost(&self) -> bool {

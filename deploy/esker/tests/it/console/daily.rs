@@ -116,6 +116,9 @@ async fn pages_hold_each_committed_record_once_and_the_tail_follows_transactions
         assert_eq!(sorted(all(&mut browser, "/topics/t/messages?from=oldest").0), sorted(by_time.clone()));
         let (found, pages) = all(&mut browser, "/topics/t/messages");
         assert_eq!(sorted(found), sorted(by_time.clone()));
+        let newest: Value =
+            serde_json::from_str(&page(&mut browser, "/api/v1/topics/t/records?partition=2")).expect("JSON");
+        assert_eq!(newest["records"][49]["offset"], 59, "the API also ends before the open transaction");
         let tail = href(&pages[0], "id=\"tail\"").expect("a tail");
         assert_eq!(positions(&page(&mut browser, &tail)), []);
         tail
