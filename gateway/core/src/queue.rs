@@ -43,3 +43,6 @@ pub use self::machine::{QueueMachine, retention_limit};
 pub use self::scan::{Chunk, Permit, Read, Scan};
 pub use self::settings::*;
 pub use self::status::*;
+
+#[cfg(test)]
+mod tests;

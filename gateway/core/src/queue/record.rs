@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use esker_types::{PartitionId, ProducerId, checksum};
+use esker_types::{Offset, PartitionId, ProducerId, checksum};
 
 use super::api::{Member, Name, Span};
 use super::codec::{Reader, Writer, broken};
@@ -224,8 +224,8 @@ pub fn apply(state: &mut State, value: &[u8]) -> Result<(), ReplayError> {
         state.unacked.take(span);
     }
     for entry in take_entries(&mut input)? {
-        if entry.span.last >= state.next || state.unacked.overlapping(entry.span).next().is_some() {
-            return Err(broken("unacked ranges overlap, or were never delivered"));
+        if state.unacked.overlapping(entry.span).next().is_some() {
+            return Err(broken("unacked ranges overlap"));
         }
         state.unacked.put(entry);
     }
@@ -242,6 +242,10 @@ pub fn apply(state: &mut State, value: &[u8]) -> Result<(), ReplayError> {
         state.intents.set(purpose, take_intent(&mut input)?);
     }
     take_index(&mut input, state)?;
+    let is_blocked_beyond = state.blocked.all.last().is_some_and(|(from, _)| *from > state.next);
+    if is_blocked_beyond || state.unacked.overlapping(Span::new(state.next, Offset::MAX)).next().is_some() {
+        return Err(broken("a record that was never delivered is unacked"));
+    }
     state.unacked.touched.clear();
     state.mark_written();
     input.end()

@@ -1,0 +1,7 @@
+//! Single behaviours of the queue machine. `bench/sim/src/queues` runs it under fault injection.
+
+mod desk;
+mod filter;
+mod formats;
+mod subscriptions;
+mod timers;

@@ -1,0 +1,155 @@
+use esker_wire::batch::{BatchBuilder, Compression, Record};
+
+use super::desk::{Desk, WALL, header, headers};
+use crate::queue::timer::{self, ATTEMPTS, CANCELS, CONFIRMS, DELAY, DELIVER_AT, PREPARED};
+use crate::queue::*;
+
+fn desk(change: impl FnOnce(&mut TimerSettings), limits: Limits) -> Desk {
+    let mut settings = TimerSettings::new("orders", "due");
+    change(&mut settings);
+    Desk::new(Config { timers: Some(settings), ..Config::default() }, limits)
+}
+
+fn values(records: &[Record]) -> Vec<&str> {
+    records.iter().map(|record| std::str::from_utf8(record.value.as_deref().unwrap_or_default()).unwrap()).collect()
+}
+
+#[test]
+fn a_timer_fires_at_its_time_unless_it_is_cancelled_or_replaced() {
+    let mut desk = desk(|_| {}, Limits::default());
+    desk.produce([
+        (Some("k"), "first", headers(&[(DELAY, "500"), ("trace", "7")])),
+        (None, "cancelled", headers(&[(DELAY, "500")])),
+        (None, "replaced", headers(&[(DELAY, "500")])),
+        (None, "now", Vec::new()),
+    ]);
+    desk.produce([(None, "", headers(&[(CANCELS, "1")])), (None, "new", headers(&[(CANCELS, "2"), (DELAY, "900")]))]);
+    desk.sleep(499);
+    assert_eq!(values(&desk.forwarded(Purpose::Timer)), ["now"]);
+    assert_eq!((desk.status().reason, desk.floor()), (Reason::DueAt { offset: 0, at_ms: WALL + 500 }, 0));
+    desk.sleep(1);
+    let first = desk.forwarded(Purpose::Timer);
+    assert_eq!(
+        (values(&first), &first[0].headers, first[0].timestamp_ms),
+        (vec!["first"], &headers(&[("trace", "7")]), WALL + 500)
+    );
+    desk.reload();
+    desk.sleep(10_000);
+    assert_eq!((values(&desk.forwarded(Purpose::Timer)), desk.floor()), (vec!["new"], 6));
+}
+
+#[test]
+fn a_prepared_record_is_checked_until_it_is_decided_or_dead() {
+    let mut desk =
+        desk(|settings| (settings.check_topic, settings.checks) = (Some("checks".into()), 2), Limits::default());
+    desk.produce(["confirmed", "undecided"].map(|value| (None, value, headers(&[(PREPARED, "")]))));
+    desk.sleep(60_000);
+    let checks = desk.forwarded(Purpose::Check);
+    assert_eq!(values(&checks), ["confirmed", "undecided"]);
+    let named = [timer::CHECK_TOPIC, timer::CHECK_PARTITION, timer::CHECK_OFFSET, timer::CHECK_COUNT];
+    assert_eq!(named.map(|name| header(&checks[1], name).unwrap()), ["orders", "2", "1", "1"]);
+    desk.produce([(None, "", headers(&[(CONFIRMS, "0")]))]);
+    desk.sleep(600_000);
+    assert_eq!(values(&desk.forwarded(Purpose::Timer)), ["confirmed"]);
+    assert_eq!(values(&desk.forwarded(Purpose::Check)), ["undecided"]);
+    assert_eq!(header(&desk.forwarded(Purpose::DeadLetter)[0], "esker.dead.cause"), Some("undecided"));
+}
+
+#[test]
+fn a_retry_topic_counts_attempts_and_ends_in_a_dead_letter() {
+    let mut desk = desk(|settings| settings.delays_ms = vec![1_000, 60_000], Limits::default());
+    let mut carried = Vec::new();
+    for (delay, attempts) in [(1_000, "1"), (60_000, "2")] {
+        desk.produce([(None, "failed", carried)]);
+        desk.sleep(delay - 1);
+        assert!(desk.forwarded(Purpose::Timer).is_empty());
+        desk.sleep(1);
+        carried = desk.forwarded(Purpose::Timer).remove(0).headers;
+        assert_eq!(carried, headers(&[(ATTEMPTS, attempts)]));
+    }
+    desk.produce([(None, "failed", carried)]);
+    assert_eq!(header(&desk.forwarded(Purpose::DeadLetter)[0], "esker.dead.cause"), Some("delivery-limit"));
+}
+
+#[test]
+fn bad_headers_are_refused_at_produce_and_dead_lettered_if_stored() {
+    let mut desk = desk(|_| {}, Limits::default());
+    for (pairs, expected) in [
+        (&[(DELAY, "5s")][..], "header esker.delay.ms is \"5s\"; expected a non-negative integer as decimal text"),
+        (&[(DELIVER_AT, "-1")], "header esker.deliver.at is \"-1\""),
+        (&[(DELAY, "1"), (DELIVER_AT, "1")], "cannot have both"),
+        (&[(CONFIRMS, "0"), (CANCELS, "0")], "cannot be combined"),
+        (&[(PREPARED, "no")], "expected true, false or an empty value"),
+    ] {
+        let mut builder = BatchBuilder::new(Compression::None, 64);
+        builder.push(WALL, None, None, &headers(pairs));
+        assert!(timer::check(&builder.build(None)).unwrap_err().contains(expected));
+        desk.produce([(None, "kept", headers(pairs))]);
+        let letters = desk.forwarded(Purpose::DeadLetter);
+        assert!(
+            values(&letters) == ["kept"] && header(&letters[0], "__dlq.errors.message").unwrap().contains(expected)
+        );
+    }
+}
+
+#[test]
+fn a_timer_that_its_target_cannot_take_is_a_dead_letter() {
+    let mut desk = desk(|_| {}, Limits::default());
+    let target = desk.target.as_mut().unwrap();
+    (target.needs_key, target.batch_bytes_max) = (true, 1_000);
+    let compressible = "x".repeat(5_000);
+    desk.produce([
+        (None, "no key", Vec::new()),
+        (Some("k"), compressible.as_str(), Vec::new()),
+        (Some("k"), "small", Vec::new()),
+    ]);
+    desk.sleep(1);
+    assert_eq!(values(&desk.forwarded(Purpose::Timer)), [compressible.as_str(), "small"]);
+    let letters = desk.forwarded(Purpose::DeadLetter);
+    assert_eq!((values(&letters), header(&letters[0], "esker.dead.cause")), (vec!["no key"], Some("target-refused")));
+}
+
+#[test]
+fn paused_timers_keep_their_state() {
+    let mut desk = desk(|_| {}, Limits::default());
+    desk.produce([(None, "kept", headers(&[(DELAY, "10")]))]);
+    for paused in [true, false] {
+        desk.config.timers.as_mut().unwrap().paused = paused;
+        desk.configure();
+        desk.sleep(1_000);
+        assert_eq!(
+            (desk.forwarded(Purpose::Timer).is_empty(), desk.status().reason == Reason::Paused),
+            (paused, paused)
+        );
+    }
+}
+
+/// Eighty times as many timers as stay resident, in random order.
+#[test]
+fn the_time_index_bounds_the_state_and_no_timer_is_late() {
+    const TIMERS: u64 = 20_000;
+    let limits = Limits { resident_timers: 256, block_timers: 16, decisions: 50, ..Limits::default() };
+    let mut desk = desk(|_| {}, limits);
+    let (mut cancels, mut cancelled) = (Vec::new(), 0);
+    for batch in 0..TIMERS / 100 {
+        let times: Vec<String> =
+            (0..100).map(|i| (WALL + 1_000 + ((batch * 100 + i) * 7_919 % TIMERS) as i64 * 30).to_string()).collect();
+        let base =
+            desk.produce(times.iter().map(|time| (None, time.as_str(), headers(&[(DELIVER_AT, time.as_str())]))));
+        cancels.push(base.to_string());
+    }
+    for offset in &cancels {
+        desk.produce([(None, "", headers(&[(CANCELS, offset.as_str())]))]);
+        cancelled += 1;
+    }
+    desk.reload();
+    desk.sleep(700_000);
+    let fired = desk.forwarded(Purpose::Timer);
+    assert_eq!(fired.len() as u64, TIMERS - cancelled);
+    assert!(fired.iter().zip(values(&fired)).all(|(record, due)| record.timestamp_ms.to_string() == due));
+    let blocks = desk.log.iter().filter(|batch| batch.header().is_control()).count() as u64;
+    let largest = desk.state_log.iter().map(|record| record.len()).max().unwrap();
+    println!("{blocks} blocks, largest state record {largest} bytes");
+    assert!(blocks * 16 < 20 * TIMERS && largest < 32 << 10, "{blocks} blocks, largest state record {largest} bytes");
+    assert_eq!(desk.status().waiting, 0);
+}
