@@ -22,6 +22,7 @@ pub mod objects;
 pub mod oracle;
 pub mod plan;
 pub mod queue;
+pub mod queues;
 pub mod rng;
 pub mod run;
 pub mod show;

@@ -8,5 +8,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 mod machines;
 mod mirror;
 mod mutants;
+mod queues;
 mod regressions;
 mod seeds;
