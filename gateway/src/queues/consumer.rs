@@ -66,8 +66,7 @@ impl Queues {
         self.consumer(partition, (name.into(), identity(principal, member)?), kind, None).await
     }
 
-    /// Attaches a consumer of a native subscription, without credit. The channel closes when the attachment ends; see
-    /// [`Consumer::ended`].
+    /// Attaches a consumer of a native subscription, without credit. The channel closes when the attachment ends.
     pub async fn join(
         &self,
         partition: PartitionId,
@@ -167,11 +166,6 @@ impl Consumer {
         let (reply, response) = oneshot::channel();
         self.send(Message::Leave(self.key.clone(), self.session, how, Some(reply))).await;
         let _ = response.await;
-    }
-
-    /// Why the attachment has ended.
-    pub fn ended(&self) -> ErrorInfo {
-        self.signals.error()
     }
 
     async fn request(&self, request: Request) -> oneshot::Receiver<Response> {

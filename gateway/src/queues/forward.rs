@@ -9,8 +9,8 @@ use bytes::Bytes;
 use esker_gateway_core::queue::{Forwarded, Purpose, Target};
 use esker_metadata_core::queues::Forwarder;
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::settings::forwarding::DEAD_LETTERS_ENABLE;
-use esker_metadata_core::{CleanupPolicy, CreateTopic, QuotaKind, Setting, TopicRecord};
+use esker_metadata_core::settings::forwarding::{DEAD_LETTERS_ENABLE, FORWARD_TO};
+use esker_metadata_core::{CleanupPolicy, CreateTopic, QuotaKind, Setting, State, TopicRecord};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Offset, PartitionId, ProducerId, TopicId};
 use esker_wire::batch::Batch;
@@ -29,6 +29,7 @@ use crate::write::append::{Terms, hand_on, submit};
 
 /// The client id of forwards, for quotas.
 const CLIENT: &str = "esker-forward";
+const LOOP_HOPS_MAX: usize = 64;
 const RECOVERY_WAIT: Duration = Duration::from_secs(2);
 
 /// What is stored of a principal that configures forwarding.
@@ -54,6 +55,9 @@ pub async fn route(
     }
     let topic = find().ok_or("it does not exist; create it")?;
     check_purpose(&topic, purpose)?;
+    if purpose == Purpose::Timer && gateway.cluster.view.read(|state| leads_to(state, name, &plan.topic.name)) {
+        return Err(format!("it forwards back to this topic; remove {FORWARD_TO} from one of them"));
+    }
     let settings = gateway.cluster.view.read(|state| state.effective(&topic));
     let producer = gateway.write.producer_ids.next(&*gateway.cluster.store).await.map_err(|error| error.message)?;
     Ok(Target {
@@ -146,6 +150,12 @@ fn authorize(gateway: &Gateway, plan: &Plan, subscription: Option<&str>, target:
         }
     }
     Ok(principal)
+}
+
+/// Whether timer topics carry a record from `from` to `to`. Config changes cannot close such a loop, but an undelete can.
+fn leads_to(state: &State, from: &str, to: &str) -> bool {
+    let target = |name: &String| Some(state.topic_by_name(name)?.settings.forwarding()?.to);
+    std::iter::successors(Some(from.to_owned()), target).take(LOOP_HOPS_MAX).any(|name| name == to)
 }
 
 fn check_purpose(target: &TopicRecord, purpose: Purpose) -> Result<(), String> {

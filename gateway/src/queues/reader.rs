@@ -41,7 +41,8 @@ struct Parked {
 #[derive(Default)]
 struct Cursor {
     reader: PartitionReader,
-    /// Read, and not passed yet. No record lies between `offset` and the first.
+    /// What was read last. A scan can end anywhere in it, so entries stay until a read begins after them. No record lies between
+    /// `offset` and the first.
     entries: Vec<CachedEntry>,
     offset: Offset,
     /// Aborted records are hidden, or listed.
@@ -60,8 +61,7 @@ impl Cursors {
     fn take(&self, offset: Offset, committed: bool) -> Cursor {
         let mut all = self.0.lock();
         let found = all.iter().position(|Parked { cursor, .. }| {
-            let end = cursor.entries.last().map_or(cursor.offset, |last| last.end_offset);
-            cursor.committed == committed && (cursor.offset..=end).contains(&offset)
+            cursor.committed == committed && (cursor.offset..=cursor.end()).contains(&offset)
         });
         found
             .and_then(|at| all.remove(at))
@@ -91,8 +91,8 @@ pub(super) async fn read(shared: &Shared, hosted: &Hosted, read: Read) -> queue:
     scan.gap(hosted.data.news().log_start);
     while let Some(at) = scan.next_offset().filter(|_| scan.bytes() < bytes_max) {
         let wanted = bytes_max - scan.bytes();
-        let (entries, aborted) = match cursor.next(gateway, &hosted.data, (at, end), wanted).await {
-            Ok(Next::Entries(entries, aborted)) => (entries, aborted),
+        let (entries, aborted, to) = match cursor.next(gateway, &hosted.data, (at, end), wanted).await {
+            Ok(Next::Entries { entries, aborted, to }) => (entries, aborted, to),
             Ok(Next::Gap(to)) => {
                 scan.gap(to);
                 continue;
@@ -110,7 +110,7 @@ pub(super) async fn read(shared: &Shared, hosted: &Hosted, read: Read) -> queue:
             Err(error) => return read.scan().fail(error.message),
         };
         // A machine that has something to deliver should not wait for the bucket again.
-        if cursor.entries.is_empty() && cursor.reader.source() != Source::Tail && scan.bytes() >= SHORT_READ_BYTES {
+        if to == cursor.end() && cursor.reader.source() != Source::Tail && scan.bytes() >= SHORT_READ_BYTES {
             break;
         }
     }
@@ -149,13 +149,17 @@ fn batches(entry: &CachedEntry) -> impl Iterator<Item = Batch> + use<> {
 }
 
 enum Next {
-    /// With the aborted transactions that overlap them.
-    Entries(Vec<CachedEntry>, Vec<Aborted>),
+    /// `aborted`: the transactions that overlap them below `to`.
+    Entries { entries: Vec<CachedEntry>, aborted: Vec<Aborted>, to: Offset },
     /// There is no record below this offset.
     Gap(Offset),
 }
 
 impl Cursor {
+    fn end(&self) -> Offset {
+        self.entries.last().map_or(self.offset, |last| last.end_offset)
+    }
+
     /// About `bytes` of what lies from `at` on, and one entry at least. `end` is at most the high watermark.
     async fn next(
         &mut self,
@@ -165,7 +169,9 @@ impl Cursor {
         bytes: usize,
     ) -> Result<Next, ReadError> {
         self.reader.set_committed(self.committed);
-        self.entries.retain(|entry| entry.end_offset > at);
+        let passed = self.entries.partition_point(|entry| entry.end_offset <= at);
+        self.entries.drain(..passed);
+        self.offset = at;
         if self.entries.is_empty() {
             match self.reader.read(&gateway.read, handle, at..end, bytes).await? {
                 Chunk::Entries(entries) if entries.last().is_some_and(|last| last.end_offset > at) => {
@@ -184,18 +190,12 @@ impl Cursor {
             taken < bytes && pair[1].base_offset < end
         });
         let count = 1 + more.count();
-        let entries: Vec<CachedEntry> = self.entries.drain(..count).collect();
-        self.offset = entries[count - 1].end_offset;
-        // The next read can begin inside the last entry.
-        if self.offset > end {
-            self.entries.insert(0, entries[count - 1].clone());
-            self.offset = end;
-        }
+        let (entries, to) = (self.entries[..count].to_vec(), self.entries[count - 1].end_offset.min(end));
         let aborted = match self.committed && handle.news().has_aborted {
-            true => aborted_in(&gateway.read, handle, &entries, (at, self.offset)).await?,
+            true => aborted_in(&gateway.read, handle, &entries, (at, to)).await?,
             false => Vec::new(),
         };
-        Ok(Next::Entries(entries, aborted))
+        Ok(Next::Entries { entries, aborted, to })
     }
 }
 
@@ -228,8 +228,7 @@ pub async fn missing(gateway: &Gateway, handle: &Arc<Handle>, offsets: &[Offset]
         } else {
             match cursor.next(gateway, handle, (at, news.high_watermark), 1).await? {
                 Next::Gap(to) => (to, Vec::new()),
-                Next::Entries(entries, _) => {
-                    let end = cursor.offset;
+                Next::Entries { entries, to: end, .. } => {
                     let wanted = rest[..rest.partition_point(|offset| *offset < end)].to_vec();
                     (end, gateway.admission.unpacking.run(move || present(&entries, &wanted)).await?)
                 }

@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use esker_client::native::{AclInfo, FilterAcls};
-use esker_client::{ErrorCode, Header, Record, Start, StoredRecord};
+use esker_client::{ErrorCode, Header, Record, Start, StoredRecord, UndeleteOptions};
 use esker_gateway_core::queue::timer::{CANCELS, DELAY, DELIVER_AT};
 
 use super::*;
@@ -159,4 +159,21 @@ async fn timers_are_forwarded_only_while_their_principal_may_write_the_target() 
     assert_eq!(native_values(&root, TOPIC).await.expect("readable"), ["allowed"]);
     root.admin().create_acls(vec![allow_ann(WRITE, TOPIC)]).await.expect("created");
     assert_eq!(first_records(&root, TOPIC, 2).await[1].value.as_deref(), Some(&b"waits"[..]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_loop_that_an_undelete_closes_forwards_nothing() {
+    let (world, client) = start_apart(TIMERS, &[("esker.forward.to", TOPIC)], TOPIC).await;
+    write(&client, TIMERS, vec![with_header("next year", DELAY, 365 * 86_400_000_i64)]).await;
+    let admin = client.admin();
+    admin.delete_topic(TIMERS).await.expect("deleted");
+    admin.delete_topic(TOPIC).await.expect("deleted");
+    admin.undelete_topic(TIMERS, UndeleteOptions::default().rename(TOPIC)).await.expect("undeleted");
+    let revision = world.store.inspect(|state| state.revision());
+    for name in GATEWAYS {
+        within(world.gateways[name].view.reached(revision)).await;
+    }
+    write(&client, TOPIC, vec![Record::value("due")]).await;
+    until_stuck(&client, TOPIC, esker_metadata_core::queues::TIMERS, "forwards back to this topic").await;
+    assert_eq!(native_values(&client, TOPIC).await.expect("readable"), ["next year", "due"]);
 }

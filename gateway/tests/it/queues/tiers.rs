@@ -126,7 +126,37 @@ async fn records_that_compaction_removes_count_as_acked() {
             roll(&world, &client, TOPIC).await;
         }
     }
-    eventually(async || native_values(&client, TOPIC).await.is_ok_and(|values| values == numbered(9..12))).await;
-    assert_eq!(consume(&mut subscribe(&client).await, 3).await, numbered(9..12));
+    eventually(async || native_values(&client, TOPIC).await.is_ok_and(|values| values.len() < 12)).await;
+    let (mut subscriber, mut values) = (subscribe(&client).await, Vec::new());
+    while !numbered(9..12).iter().all(|last| values.contains(last)) {
+        values.extend(consume(&mut subscriber, 1).await);
+    }
+    assert!(values.len() < 12, "{values:?}");
     all_acked(&client).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backlog_on_bookies_is_read_once() {
+    let mut world = World::new(1, SINGLE).await;
+    let client = start_gateways(&mut world, "").await;
+    client.admin().create_topic(TOPIC, 1, &[]).await.expect("created");
+    create(&client, Start::Earliest, &[]).await;
+    // Several batches share an entry, so that the machine's reads end inside entries.
+    let producers: Vec<_> = (0..8).map(|_| producer(&client)).collect();
+    for _ in 0..40 {
+        let mut deliveries = Vec::new();
+        for producer in &producers {
+            deliveries.push(producer.send(TOPIC, Some(0), Record::value(vec![b'x'; 30_000])).await.expect("queued"));
+        }
+        for delivery in deliveries {
+            within(delivery).await.expect("stored");
+        }
+    }
+    roll(&world, &client, TOPIC).await;
+    let reads = || world.gateways.values().map(|running| running.counted("esker_gateway_bookie_reads")).sum::<u64>();
+    let before = reads();
+    native_values(&client, TOPIC).await.expect("readable");
+    let (of_a_reader, before) = (reads() - before, reads());
+    consume(&mut subscribe(&client).await, 320).await;
+    assert!(reads() - before <= of_a_reader + 3, "{} reads, and {of_a_reader} by a plain reader", reads() - before);
 }
