@@ -42,8 +42,13 @@ impl FilePlace {
         add_range(&mut self.ranges, run.first, run.end());
         if exact {
             let runs = self.runs.get_or_insert_default();
-            let at = runs.partition_point(|held| held.first <= run.first);
-            runs.insert(at, run);
+            // Nearly every run follows the last one, and a search of a long list misses the cache at each step.
+            match runs.last() {
+                Some(last) if last.first > run.first => {
+                    runs.insert(runs.partition_point(|held| held.first <= run.first), run)
+                }
+                _ => runs.push(run),
+            }
         }
     }
 
