@@ -59,6 +59,10 @@ impl DiskFile {
             .truncate(false)
             .custom_flags(flags.bits().cast_signed())
             .open(path)?;
+        if mode == OpenMode::Read {
+            // Doubles the kernel's read-ahead. It is only a hint.
+            let _ = rustix::fs::fadvise(&file, 0, None, Advice::Sequential);
+        }
         Ok(Self { file, path: path.to_owned(), direct })
     }
 
@@ -123,8 +127,21 @@ impl DiskFile {
     }
 
     /// Starts loading a range into the page cache. A failure only makes the reads that follow slower.
-    pub fn prefetch(&self, position: u64, len: u64) {
+    pub fn start_loading(&self, position: u64, len: u64) {
         let _ = rustix::fs::fadvise(&self.file, position, NonZeroU64::new(len), Advice::WillNeed);
+    }
+
+    /// Loads a range into the page cache without copying it, and waits for it. Unlike [`DiskFile::start_loading`] it uses the
+    /// kernel's read-ahead, whose large pages take half the CPU time.
+    pub fn load(&self, mut position: u64, len: u64) -> io::Result<()> {
+        let (sink, end) = (OpenOptions::new().write(true).open("/dev/null")?, position + len);
+        while position < end {
+            let left = (end - position) as usize;
+            if rustix::fs::sendfile(&sink, &self.file, Some(&mut position), left)? == 0 {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Makes the contents and the length durable.
@@ -167,6 +184,7 @@ mod tests {
                 assert_eq!(file.read_at(PAGE as u64, back.as_bytes_mut()).unwrap(), 2 * PAGE);
                 assert_eq!(back.as_bytes()[..2 * PAGE], *page.as_bytes());
             }
+            DiskFile::open(&path, OpenMode::Read, direct).unwrap().load(10, 8 * PAGE as u64).unwrap();
         }
     }
 }

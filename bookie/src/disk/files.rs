@@ -187,9 +187,14 @@ impl ReadAt for JournalFiles {
             // A call loads no more than the device's largest request, and skips what is loaded.
             let len = EXTENT_BYTES + EXTENT_OVERLAP;
             for step in [4 * OPERATION_BYTES, OPERATION_BYTES] {
-                (0..len).step_by(step as usize).for_each(|skipped| open.prefetch(offset + skipped, len - skipped));
+                (0..len).step_by(step as usize).for_each(|skipped| open.start_loading(offset + skipped, len - skipped));
             }
         });
+    }
+
+    fn prefetch(&self, file: FileId, offset: u64, len: u64) {
+        // A failure only makes the read that follows slower, or is reported by it.
+        let _ = self.open(file).and_then(|open| open.load(offset, len));
     }
 }
 

@@ -235,7 +235,7 @@ impl Journal {
                 ReadPlan::Answer(response) => break response,
                 ReadPlan::Fetch(fetch) => fetch,
             };
-            let fetching = timeout(READ_PATIENCE, self.fetch(fetch)).await;
+            let fetching = timeout(READ_PATIENCE, self.fetch(fetch, read)).await;
             let fetched = fetching.map_err(|_| ReadRefused::Late)??;
             let moved = fetched.damage.is_some_and(|damage| !self.damaged(damage));
             tries += 1;
@@ -249,15 +249,23 @@ impl Journal {
     }
 
     /// The turn ends with the work, also when nobody waits for that any more.
-    async fn fetch(&self, fetch: Fetch) -> Result<Fetched, Stopped> {
+    async fn fetch(&self, fetch: Fetch, read: Read) -> Result<Fetched, Stopped> {
         let turn = self.shared.reads.clone().acquire_owned().await.map_err(|_| Stopped)?;
-        let files = self.shared.files.clone();
-        let fetching = move || {
-            let fetched = fetch.run(&files);
+        let (shared, (reply, answer)) = (self.shared.clone(), oneshot::channel());
+        tokio::task::spawn_blocking(move || {
+            let fetched = fetch.run(&shared.files);
+            let (is_bulk, from) = (fetched.is_bulk, fetched.response.next);
+            // The disk loads the next two responses while this one travels.
+            if reply.send(fetched).is_ok() && is_bulk {
+                let plan =
+                    shared.state.lock().plan_read(&Read { from, max_bytes: read.max_bytes.saturating_mul(2), ..read });
+                if let ReadPlan::Fetch(ahead) = plan {
+                    ahead.prefetch(&shared.files);
+                }
+            }
             drop(turn);
-            fetched
-        };
-        tokio::task::spawn_blocking(fetching).await.map_err(|_| Stopped)
+        });
+        answer.await.map_err(|_| Stopped)
     }
 
     /// An entry could not be read back. False: it was moved or dropped meanwhile, nothing is wrong with it.

@@ -59,6 +59,10 @@ fn is_small(run: &Run) -> bool {
     (run.bytes as usize) < WHOLE_BYTES
 }
 
+fn is_sparse(run: &Run) -> bool {
+    run.block_len as usize > WHOLE_BYTES && run.bytes < run.block_len / 2
+}
+
 /// A READ's answer, and what went wrong on the way.
 #[derive(Clone, Debug)]
 pub struct Fetched {
@@ -66,6 +70,8 @@ pub struct Fetched {
     /// An entry that should be there and does not verify. Pass it to [`on_damage`](super::BookieState::on_damage): a file
     /// that was freed in the meantime is told from real damage there.
     pub damage: Option<Damage>,
+    /// The response is full and ends in a long run: what follows is worth [`Fetch::prefetch`].
+    pub is_bulk: bool,
 }
 
 impl Fetch {
@@ -77,8 +83,10 @@ impl Fetch {
         for (file, offset, reads) in extents().filter_map(|(hint, _)| hint) {
             storage.will_read(file, offset, reads);
         }
+        let mut following = extents().skip(1);
         let is_whole = extents().all(|(hint, parts)| {
-            if let Some((file, offset, _)) = hint {
+            // The next extent loads while this one is read.
+            for (file, offset, _) in [hint, following.next().and_then(|(hint, _)| hint)].into_iter().flatten() {
                 storage.before_reading(file, offset);
             }
             parts.iter().all(|part| self.block(storage, part, &mut out))
@@ -86,6 +94,8 @@ impl Fetch {
         if is_whole {
             out.damage = unlisted;
         }
+        let is_full = self.max_bytes >= WHOLE_BYTES as u64 && out.bytes >= self.max_bytes;
+        let is_bulk = is_full && parts.last().is_some_and(|part| !is_small(&part.run));
         let status = match (out.entries.is_empty(), &out.damage) {
             (false, _) => ReadStatus::Data,
             (true, Some(_)) => ReadStatus::Damaged,
@@ -100,7 +110,31 @@ impl Fetch {
             lac: self.lac,
             entries: out.entries,
         };
-        Fetched { response, damage: out.damage }
+        Fetched { response, damage: out.damage, is_bulk }
+    }
+
+    /// Loads the long runs that [`Fetch::run`] would read. Of a block that is mostly other segments', it reads the
+    /// head and loads only the entries.
+    pub fn prefetch<S: ReadAt + ?Sized>(&self, storage: &S) {
+        let mut ranges: Vec<(FileId, Range<u64>)> = Vec::new();
+        let mut add = |file, range: Range<u64>| match ranges.last_mut() {
+            Some((last_file, last)) if *last_file == file && last.end == range.start => last.end = range.end,
+            _ => ranges.push((file, range)),
+        };
+        for Part { file, run, to } in self.locate(storage).0.into_iter().filter(|part| !is_small(&part.run)) {
+            if !is_sparse(&run) {
+                add(file, run.offset..run.offset + u64::from(run.block_len));
+            } else if let Ok(head) =
+                BlockHead::decode(&Block::open(storage, file, run).bytes, self.ids, file, run.offset)
+            {
+                for placed in head.placed(self.segment, self.from..to).values() {
+                    add(file, run.offset + placed.range.start as u64..run.offset + placed.range.end as u64);
+                }
+            }
+        }
+        for (file, range) in ranges {
+            storage.prefetch(file, range.start, range.end - range.start);
+        }
     }
 
     /// The blocks to read, in order. The damage is the entry after them, if its file's footer does not list it.
@@ -197,9 +231,8 @@ impl<'a, S: ReadAt + ?Sized> Block<'a, S> {
     /// must not cost the disk what all of them cost. What can't be read does not verify.
     fn open(storage: &'a S, file: FileId, run: Run) -> Self {
         let len = run.block_len as usize;
-        let sparse = len > WHOLE_BYTES && (run.bytes as usize) < len / 2;
         let mut block = Self { storage, file, offset: run.offset, from: 0, bytes: Bytes::new() };
-        block.read(0..if sparse { HEAD_READ } else { len });
+        block.read(0..if is_sparse(&run) { HEAD_READ } else { len });
         if let Ok((_, head_len)) = BlockHead::peek(&block.bytes)
             && head_len > block.bytes.len()
         {

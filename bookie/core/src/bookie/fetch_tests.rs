@@ -103,6 +103,10 @@ impl ReadAt for Hinted<'_> {
     fn will_read(&self, _: FileId, offset: u64, reads: usize) {
         self.1.borrow_mut().push((offset, reads));
     }
+
+    fn prefetch(&self, _: FileId, offset: u64, len: u64) {
+        self.1.borrow_mut().push((offset, len as usize));
+    }
 }
 
 #[test]
@@ -125,6 +129,32 @@ fn small_reads_are_announced_by_extent_and_a_response_covers_a_bounded_range() {
     assert_eq!((next, &hints[..2]), (65, &[(0, 4), (EXTENT_BYTES, 4)][..]));
     assert_eq!(read(one, 65), (70, vec![(16 * EXTENT_BYTES, 3)]), "the last extent is still being written");
     assert_eq!(read(other, 0), (3, vec![]), "large reads need no hint");
+}
+
+#[test]
+fn a_prefetch_loads_whole_blocks_only_for_the_segment_that_fills_them() {
+    let (mut node, minor, major) = (node(), seg(1, 1), seg(2, 1));
+    let (small, large) = (sized(minor, 0, 130 << 10), sized(major, 0, 300 << 10));
+    for entry in 0..3 {
+        give(&mut node, minor, entry, small.clone());
+        give(&mut node, major, entry, large.clone());
+        node.pump();
+    }
+    let plan = |segment, max_bytes| {
+        let read = Read { instance: IDS.instance, segment, from: 1, to: u64::MAX, max_bytes };
+        let ReadPlan::Fetch(fetch) = node.state.plan_read(&read) else { panic!("it is in a file") };
+        fetch
+    };
+    let prefetched = |segment| {
+        let hinted = Hinted(&node.disk, RefCell::default());
+        plan(segment, u32::MAX).prefetch(&hinted);
+        hinted.1.take()
+    };
+    let (block, head) = (432 << 10, 112 + 2 * 40);
+    assert_eq!(prefetched(major), [(4096 + block, 2 * block as usize)]);
+    assert_eq!(prefetched(minor), [1, 2].map(|number| (4096 + number * block + head, small.len())));
+    let is_bulk = [1, 256 << 10, u32::MAX].map(|max_bytes| plan(major, max_bytes).run(&node.disk).is_bulk);
+    assert_eq!(is_bulk, [false, true, false], "not for a single entry, nor at the end");
 }
 
 proptest! {

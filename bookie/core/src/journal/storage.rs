@@ -42,6 +42,9 @@ pub trait ReadAt {
 
     /// A hint: the reads that [`ReadAt::will_read`] announced begin now.
     fn before_reading(&self, _file: FileId, _offset: u64) {}
+
+    /// A hint: these bytes will be read soon, and are not written any more. May wait for the disk.
+    fn prefetch(&self, _file: FileId, _offset: u64, _len: u64) {}
 }
 
 impl<S: ReadAt + ?Sized> ReadAt for &S {
@@ -63,6 +66,10 @@ impl<S: ReadAt + ?Sized> ReadAt for &S {
 
     fn before_reading(&self, file: FileId, offset: u64) {
         (**self).before_reading(file, offset);
+    }
+
+    fn prefetch(&self, file: FileId, offset: u64, len: u64) {
+        (**self).prefetch(file, offset, len);
     }
 }
 
