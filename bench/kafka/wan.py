@@ -3,7 +3,7 @@
 
     sudo python3 bench/kafka/wan.py target/release/esker target/release/esker-bench "$(bench/kafka/librdkafka.sh target/librdkafka)"
 
-Requires root. The broker and the clients run in two new network namespaces. This script carries their packets between two TUN devices,
+Requires root and curl. The broker and the clients run in two new network namespaces. This script carries their packets between two TUN devices,
 so both protocols see the same link; the first row shows what the link itself can carry. Each client uses one connection."""
 
 import argparse
@@ -13,8 +13,8 @@ import fcntl
 import json
 import os
 import random
-import re
 import select
+import signal
 import statistics
 import struct
 import subprocess
@@ -72,7 +72,7 @@ def measure(options: argparse.Namespace, inside: list[str], ca: str, megabytes: 
     kafka = ["env", f"LD_LIBRARY_PATH={options.librdkafka}/src", f"{options.librdkafka}/examples/rdkafka_performance", "-b", BROKER,
              "-t", f"k{time.time_ns()}", "-c", records]
     create = [options.esker, "topic", "create", kafka[-3], "--partitions", "4", *native[:4]]
-    subprocess.run([*inside, *create], check=True, capture_output=True)
+    subprocess.run([*inside, *create], check=True, stdout=subprocess.DEVNULL)
     commands = {
         "QUIC produce": [options.bench, "produce", *native, "--records", records, "--record-bytes", "1000", "--producers", "1"],
         "TCP produce": [*kafka, "-P", "-a", "-1", "-s", "1000", "-X", "sticky.partitioning.linger.ms=0"],
@@ -82,7 +82,7 @@ def measure(options: argparse.Namespace, inside: list[str], ca: str, megabytes: 
     rates = {}
     for name, command in commands.items():
         began = time.monotonic()
-        subprocess.run([*inside, *command], check=True, capture_output=True, timeout=600)
+        subprocess.run([*inside, *command], check=True, stdout=subprocess.DEVNULL, timeout=600)
         rates[name] = megabytes / (time.monotonic() - began)
     return rates
 
@@ -94,6 +94,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3, help="default 3")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the broker")
     options = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     namespaces = {BROKER: f"wanb{os.getpid()}", CLIENT: f"wanc{os.getpid()}"}
     broker = None
     try:
@@ -103,8 +104,9 @@ def main() -> None:
         with tempfile.TemporaryDirectory(prefix="esker-wan-") as data:
             command = ["ip", "netns", "exec", namespaces[BROKER], options.esker, "standalone", "--data", data, "--quic", f"{BROKER}:4433",
                        "--kafka", f"{BROKER}:9092", "--object-store", "none", *(f"--set={setting}" for setting in options.set)]
-            broker = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-            assert broker.stdout and any(re.search("ready", line, re.I) for line in broker.stdout), "the broker did not start"
+            broker = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            ready = ["curl", "--fail", "--silent", "--noproxy", "*", "--retry", "30", "--retry-delay", "1", "--retry-all-errors"]
+            subprocess.run([*command[:4], *ready, "http://127.0.0.1:8080/readyz"], check=True, capture_output=True)
             inside = ["ip", "netns", "exec", namespaces[CLIENT]]
             for round_trip, link.loss in LINKS:
                 link.delay = round_trip / 2000
