@@ -44,7 +44,14 @@ pub async fn show(caller: Caller, Params(listing): Params<Listing>) -> Result<Re
     let sheet = Sheet::new(&caller, "topics", "Topics").await.tabs(tabs::of_topics("/deleted-topics"));
     let sheet =
         sheet.intro("Until it is purged, a deleted topic can be restored with its records, configs and offsets.");
-    render(&sheet.done(&listing.done, &[("deleted", "The topic is deleted.")]).table(table))
+    render(
+        &sheet
+            .done(
+                &listing.done,
+                &[("deleted", "The topic is deleted. If it is not listed here, it was purged at once.")],
+            )
+            .table(table),
+    )
 }
 
 pub async fn confirm(caller: Caller, Params(which): Params<Which>) -> Result<Response, Trouble> {

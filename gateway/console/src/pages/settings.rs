@@ -95,7 +95,10 @@ async fn settings(caller: &Caller, topic: &str) -> Result<Sheet, Trouble> {
         .intro("Partitions cannot be removed. Adding some changes the partition to which a key is written.")
         .fields([count]);
     let delete = Panel::new("Delete the topic", format!("{path}/delete"), "Delete topic")
-        .intro("Its producers and consumers fail at once. You can undelete it during the cluster's grace period.")
+        .intro(
+            "Its producers and consumers fail at once. You can undelete it only if the cluster has a grace period \
+             (esker.topic.undelete.ms): 24 hours in a new cluster, but 0 in some upgraded ones.",
+        )
         .fields([Field::text("confirm", "Type the topic's name to confirm").required()])
         .dangerous();
     Ok(sheet.panel(partitions).panel(delete))

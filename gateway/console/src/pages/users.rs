@@ -12,7 +12,7 @@ use crate::form::{Form, Params};
 use crate::text::link;
 use crate::trouble::Trouble;
 
-const SUPERUSER: &str = "Superuser (no ACL applies)";
+const SUPERUSER: &str = "Superuser (in a tenant: its admin)";
 
 #[derive(Deserialize)]
 pub struct Which {

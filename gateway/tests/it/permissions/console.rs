@@ -156,7 +156,7 @@ fn topic_forms() -> Vec<Row<Http>> {
     use Setup::{Deleted, Nothing, Offsets, Topic};
     vec![
         row("", Nothing, |f| get(f, "/status-line", "")),
-        row("Read:Topic", Topic, |f| get(f, "/topics/{topic}/messages", "?q=PAY&from=-1h"))
+        row("Read:Topic", Topic, |f| get(f, "/topics/{topic}/messages", "?q=PAY&from=1970-01-01"))
             .shows(|_| "payload".to_owned()),
         row("Read:Topic", Topic, |f| get(f, "/topics/{topic}/messages", "?cursor=0-0-&tail=true"))
             .shows(|_| "payload".to_owned()),
