@@ -36,7 +36,7 @@ pub enum CookieError {
     #[error("can't read or write the cookie: {0}")]
     Io(#[from] io::Error),
     #[error(
-        "the cookie is damaged ({0}): restore it from a backup, or start with new-instance = true to give the data up"
+        "the cookie is damaged ({0}): restore it from a backup, or start with new-instance = true to declare the data lost"
     )]
     Damaged(&'static str),
 }

@@ -10,6 +10,8 @@ use ring::rand::{SecureRandom, SystemRandom};
 /// When the system has no randomness to give; nothing that needs an id may go on then.
 pub(crate) fn bytes<const N: usize>() -> io::Result<[u8; N]> {
     let mut out = [0; N];
-    SystemRandom::new().fill(&mut out).map_err(|_| io::Error::other("the system gives no random numbers"))?;
+    SystemRandom::new()
+        .fill(&mut out)
+        .map_err(|_| io::Error::other("the operating system's random number generator failed"))?;
     Ok(out)
 }

@@ -88,7 +88,7 @@ impl AddConnection {
             Ok(()) | Err(TrySendError::Closed(_)) => {}
             Err(TrySendError::Full(frame)) => self.shared.overflow(&mut self.shared.queue.lock(), frame),
             Err(TrySendError::TooLarge { len, max }) => {
-                tracing::error!(segment = %add.segment, len, max, "an entry is larger than a frame may be");
+                tracing::error!(segment = %add.segment, len, max, "an entry exceeds the frame size limit");
             }
         }
     }
@@ -155,7 +155,7 @@ async fn keep_connected(shared: &Arc<Shared>, client: &Weak<Inner>) {
         let (first, longest) = (inner.config.redial_min, inner.config.redial_max);
         let dialled = match inner.directory.address(bookie) {
             Some(address) => inner.network.connect(&address, Role::Bookie).await.map_err(|e| e.to_string()),
-            None => Err("metadata knows no address of it".to_owned()),
+            None => Err("it has no registered address".to_owned()),
         };
         drop(inner);
         match dialled {
@@ -194,13 +194,13 @@ async fn serve(shared: &Arc<Shared>, client: &Weak<Inner>, tx: FrameSender, mut 
 async fn receive(client: &Weak<Inner>, rx: &mut FrameReceiver) {
     while let Some(frame) = rx.recv().await {
         if frame.opcode != opcode::bookie::ADD_STATUS {
-            tracing::warn!(opcode = frame.opcode, "a bookie sent something unasked");
+            tracing::warn!(opcode = frame.opcode, "a bookie sent an unexpected frame");
             continue;
         }
         let status = match AddStatus::from_frame(&frame) {
             Ok(status) => status,
             Err(error) => {
-                tracing::warn!(%error, "a bookie's answer does not parse");
+                tracing::warn!(%error, "cannot parse a bookie's response");
                 return;
             }
         };

@@ -78,7 +78,7 @@ fn next_batch(state: &Mutex<State>) -> Option<FenceRequest> {
 }
 
 async fn call(client: &Inner, bookie: BookieId, request: &FenceRequest) -> Result<FenceResponse, String> {
-    let address = client.directory.address(bookie).ok_or("metadata knows no address of it")?;
+    let address = client.directory.address(bookie).ok_or("it has no registered address")?;
     let timeout = client.config.fence_timeout;
     let answer = client
         .calls

@@ -76,7 +76,7 @@ impl BookieClient {
         let address = inner
             .directory
             .address(member.bookie)
-            .ok_or_else(|| failed(format!("metadata knows no address of bookie {}", member.bookie)))?;
+            .ok_or_else(|| failed(format!("bookie {} has no registered address", member.bookie)))?;
         let request = ReadMessage {
             instance: Bytes::copy_from_slice(&member.instance.0),
             partition: segment.partition.0,
@@ -98,24 +98,24 @@ fn check(member: Member, range: ReadRange, response: ReadResponse) -> Result<Vec
     let ReadRange { segment, from, to, .. } = range;
     let failed = |reason: &str| ReadFailure::Failed { segment, reason: format!("bookie {}: {reason}", member.bookie) };
     if response.instance != member.instance || response.segment != segment {
-        return Err(failed("another instance or segment answered"));
+        return Err(failed("the response is for another instance or segment"));
     }
     let denied = |reason: &str| ReadFailure::Denied { segment, reason: format!("bookie {}: {reason}", member.bookie) };
     match response.status {
         ReadStatus::Data => {}
         ReadStatus::NoSuchEntry => return Err(ReadFailure::NoSuchEntry { segment, entry: from }),
         ReadStatus::Damaged => return Err(denied("the entry is damaged")),
-        ReadStatus::Limbo => return Err(denied("the copy is in limbo")),
+        ReadStatus::Limbo => return Err(denied("the replica may be incomplete and awaits repair")),
         ReadStatus::WrongInstance => return Err(denied("the instance is gone")),
     }
     let wanted = usize::try_from(to.saturating_sub(from)).unwrap_or(usize::MAX);
     if response.entries.is_empty() || response.entries.len() > wanted {
-        return Err(failed("it answered with entries that were not asked for"));
+        return Err(failed("it returned entries that were not requested"));
     }
     for (entry, bytes) in (from..).zip(&response.entries) {
         let header = esker_types::EntryHeader::decode(bytes).map_err(|e| failed(&e.to_string()))?;
         if header.segment != segment || header.entry != entry {
-            return Err(failed("it answered with other entries than asked for"));
+            return Err(failed("it returned other entries than the requested ones"));
         }
     }
     Ok(response.entries)

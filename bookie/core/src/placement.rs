@@ -44,9 +44,7 @@ pub struct Placement {
 /// Not even an ack quorum of bookies can take a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TooFew {
-    #[error(
-        "{live} bookies can take a segment, the ack quorum needs {ack}: start more bookies or wait for one to return"
-    )]
+    #[error("{live} bookies are writable, but the ack quorum is {ack}: start more bookies or wait for one to return")]
     Bookies { live: usize, ack: u8 },
     #[error(
         "the {live} reachable bookies are in too few zones for an ack quorum of {ack} that spans two zones: start the bookies \

@@ -125,7 +125,7 @@ impl JournalFiles {
             return;
         }
         if self.inner.withheld.lock().due() {
-            tracing::warn!(%file, %error, "the system does not let the journal be read: reads wait; see `ulimit -a`");
+            tracing::warn!(%file, %error, "cannot open the journal for reading; reads are delayed; check `ulimit -a`");
         }
         std::thread::sleep(WITHHELD_RETRY);
     }

@@ -63,7 +63,7 @@ pub struct JournalFailed(pub String);
 pub enum ReadRefused {
     #[error(transparent)]
     Stopped(#[from] Stopped),
-    #[error("the bookie does not get to its files in time")]
+    #[error("timed out reading the journal")]
     Late,
 }
 
@@ -361,7 +361,7 @@ impl Shared {
     pub fn tell_superblock(&self, durable: Lsn) -> Result<(), String> {
         match self.superblock(durable, false) {
             Err(error) if Fault::of(&error).passes() => {
-                tracing::warn!(%error, "the superblock can't be written now: the last one stays");
+                tracing::warn!(%error, "cannot write the superblock; keeping the previous one");
                 Ok(())
             }
             other => other.map_err(|error| format!("the superblock: {error}")),

@@ -83,7 +83,7 @@ impl Output {
                 return Err(NoSpace::Full);
             }
             if self.reminder.due() {
-                tracing::warn!(file = %id, %error, "the system refuses a write of the journal: it is tried until it works");
+                tracing::warn!(file = %id, %error, "cannot write to the journal; retrying");
             }
             std::thread::sleep(RETRY);
         }

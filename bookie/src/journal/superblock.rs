@@ -34,11 +34,11 @@ impl SuperblockFile {
             }
             Ok(block) => {
                 let found = block.instance.to_string();
-                tracing::warn!(found, "the superblock belongs to another instance: passed over");
+                tracing::warn!(found, "skipping a superblock of another instance");
                 Ok(None)
             }
             Err(error) => {
-                tracing::warn!(%error, "the superblock does not verify: passed over");
+                tracing::warn!(%error, "skipping a superblock that fails its checksum");
                 Ok(None)
             }
         }

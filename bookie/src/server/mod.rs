@@ -73,7 +73,7 @@ pub enum StartError {
     Journal(#[from] JournalFailed),
     #[error(transparent)]
     Listen(#[from] ListenError),
-    #[error("the journal has files of format {0}, which is newer than this program knows: start the newer version")]
+    #[error("the journal has files of format {0}, which this release does not support: start the newer version")]
     NewerFormat(u32),
     #[error(
         "`esker recover` fenced this bookie for incarnation {fenced}, but the metadata quorum is at incarnation {found}: \

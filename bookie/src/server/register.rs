@@ -42,9 +42,9 @@ pub struct Registered {
 pub enum RegisterError {
     #[error("stopped while waiting for metadata")]
     Cancelled,
-    #[error("metadata refused the registration: {reason}")]
+    #[error("the metadata quorum rejected the registration: {reason}")]
     Refused { code: ErrorCode, reason: String },
-    #[error("metadata answered another question than the one asked: versions do not fit")]
+    #[error("unexpected response from the metadata quorum: check that the versions are compatible")]
     Protocol,
 }
 

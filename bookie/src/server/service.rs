@@ -53,7 +53,7 @@ impl Service for BookieService {
             // Called by the journal's thread, which waits for nobody. A gateway that lets thousands of answers pile
             // up is cut off; on its next connection it asks again, and nothing is lost by it.
             if let Err(TrySendError::Full(_)) = tx.try_send(status.to_frame()) {
-                tracing::warn!(peer = peer.name, "connection closed: the peer does not take its answers");
+                tracing::warn!(peer = peer.name, "connection closed: the peer does not read its responses");
                 tx.close();
             }
         };
@@ -110,9 +110,10 @@ impl BookieService {
         match self.journal.read(read).await {
             Ok(response) => Some(response.to_frame(&frame)),
             Err(ReadRefused::Stopped(_)) => stopping(&frame),
-            Err(late @ ReadRefused::Late) => {
-                refusal(&frame, &ErrorInfo::new(ErrorCode::Overloaded, format!("{late}: ask another copy, or again")))
-            }
+            Err(late @ ReadRefused::Late) => refusal(
+                &frame,
+                &ErrorInfo::new(ErrorCode::Overloaded, format!("{late}: retry, or read another replica")),
+            ),
         }
     }
 

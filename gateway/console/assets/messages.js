@@ -103,6 +103,7 @@
     const [mine, isOn] = [++turn, live.getAttribute("aria-pressed") === "false"];
     live.setAttribute("aria-pressed", isOn);
     status.textContent = `${isOn ? "Live" : "Paused"}: ${describe()}.`;
+    document.querySelector("progress")?.remove();
     if (!isOn) return running?.abort();
     await run(follow);
     if (mine === turn) live.setAttribute("aria-pressed", "false");

@@ -55,7 +55,7 @@ fn number(name: &str, value: &str, (least, most): (u32, u32)) -> Result<u32, Rej
     let parsed = value.trim().parse::<u32>().ok().filter(|number| (least..=most).contains(number));
     parsed.ok_or_else(|| {
         let value: String = value.chars().take(64).collect();
-        invalid(format!("{name} can't be {value:?}; it takes a whole number of {least} to {most}"))
+        invalid(format!("{name} can't be {value:?}; it must be a whole number from {least} to {most}"))
     })
 }
 

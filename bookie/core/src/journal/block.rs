@@ -141,7 +141,7 @@ pub struct BlockHead {
 pub enum BlockFault {
     #[error("no block begins here")]
     NoMagic,
-    #[error("block format version {0} is newer than this program knows")]
+    #[error("block format version {0} is newer than this release supports")]
     Version(u8),
     #[error("the block's head does not verify")]
     Head,

@@ -81,13 +81,13 @@ pub struct Footer {
 /// Bytes verified against their checksum and yet do not parse: written by a newer version, or a bug.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileFormatError {
-    #[error("journal file format {found} is newer than this program's {FORMAT_SORTED}: start the newer version")]
+    #[error("journal file format {found} is newer than this release's {FORMAT_SORTED}: start the newer version")]
     Newer { found: u32 },
     #[error("the header is that of a sorted file, which has no LiveSet")]
     Sorted,
     #[error("the record does not parse: {0}")]
     Parse(#[from] prost::DecodeError),
-    #[error("the record's {0} makes no sense")]
+    #[error("the record's {0} is invalid")]
     Nonsense(&'static str),
 }
 

@@ -29,7 +29,7 @@ pub struct Superblock {
 pub enum SuperblockError {
     #[error("the superblock is damaged: restore it from the disk's backup or start with --new-instance")]
     Damaged,
-    #[error("superblock version {0} is newer than this program knows: start the newer version")]
+    #[error("superblock version {0} is newer than this release supports: start the newer version")]
     Newer(u32),
 }
 

@@ -228,7 +228,7 @@ impl Shared {
                 state.failed = None;
             }
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "a journal file that is not needed can't be removed");
+                tracing::warn!(path = %path.display(), %error, "cannot remove an unused journal file");
             }
         }
     }

@@ -20,12 +20,12 @@ impl Upkeep {
         let mut found = Vec::new();
         let (segments, entries) = self.metrics.damage();
         if segments > 0 {
-            let what = format!("{name} can't vouch for {segments} of its segments; {entries} entries are damaged");
+            let what = format!("{name} has {segments} segments that may be incomplete; {entries} entries are damaged");
             found.push(Finding::new(Code::Damage, name, what));
         }
         let (fsyncs, slow) = self.metrics.fsyncs();
         if late.look(fsyncs, slow) {
-            let what = format!("more than 1 of 100 fsyncs of {name} takes over 100 ms");
+            let what = format!("the p99 fsync latency of {name} is above 100 ms");
             found.push(Finding::new(Code::DiskSlow, name, what));
         }
         found

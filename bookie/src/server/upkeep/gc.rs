@@ -47,7 +47,7 @@ impl Upkeep {
             }
             let Some(passed) = self.cancel.run_until_cancelled(self.pass(&mut memory)).await else { return };
             if let Err(error) = passed {
-                tracing::debug!(%error, "nothing is dropped while metadata does not answer");
+                tracing::debug!(%error, "nothing is dropped while the metadata quorum does not respond");
             }
         }
     }
@@ -141,7 +141,7 @@ impl Upkeep {
         let query = GcQuery { instance: self.ids.instance, segments };
         match self.store.read(Query::BookieGc(query)).await? {
             Answer::BookieGc(answer) if answer.verdicts.len() == asked => Ok((answer.verdicts, answer.incarnation)),
-            _ => Err(ReadError::Unavailable("metadata answered another question than the one asked".to_owned())),
+            _ => Err(ReadError::Unavailable("unexpected response from the metadata quorum".to_owned())),
         }
     }
 

@@ -23,13 +23,13 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) enum Unrepaired {
     #[error("the server is stopping")]
     Stopping,
-    #[error("metadata does not answer: {0}")]
+    #[error("the metadata quorum does not respond: {0}")]
     Metadata(#[from] ReadError),
     #[error("the segment is not closed yet, or not known")]
     NotClosed,
-    #[error("no other holder gives entry {0}")]
+    #[error("no other replica has entry {0}")]
     NoSource(EntryId),
-    #[error("the copy's digest is {found:#018x}, the record says {expected:#018x}")]
+    #[error("the replica's digest is {found:#018x}, the record says {expected:#018x}")]
     Digest { expected: u64, found: u64 },
     #[error(transparent)]
     Refused(#[from] Refused),
@@ -62,10 +62,10 @@ impl Upkeep {
                     None | Some(Err(Unrepaired::Stopping)) => return,
                     Some(Ok(fetched)) => {
                         self.metrics.repaired(fetched);
-                        tracing::info!(%segment, fetched, "copy verified: it counts again");
+                        tracing::info!(%segment, fetched, "the replica is verified and complete again");
                     }
                     Some(Err(Unrepaired::NotClosed)) => {}
-                    Some(Err(error)) => tracing::warn!(%segment, %error, "copy stays in limbo"),
+                    Some(Err(error)) => tracing::warn!(%segment, %error, "cannot repair the replica yet"),
                 }
             }
         }

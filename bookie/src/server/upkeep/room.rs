@@ -41,8 +41,10 @@ impl Upkeep {
 
     fn on_level(&self, before: SpaceLevel, level: SpaceLevel, free: u64) {
         match level {
-            SpaceLevel::All => tracing::info!(free, "there is space again: entries are taken"),
-            _ if before < level => tracing::warn!(?level, free, "the disk fills up: see disk.budget and disk.reserve"),
+            SpaceLevel::All => tracing::info!(free, "disk space is available again: accepting writes"),
+            _ if before < level => {
+                tracing::warn!(?level, free, "the disk is almost full: see disk.budget and disk.reserve")
+            }
             _ => tracing::info!(?level, free, "a little more space"),
         }
         self.journal.space().hurry(level > SpaceLevel::All);

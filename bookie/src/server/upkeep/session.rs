@@ -37,7 +37,7 @@ impl Upkeep {
             match self.cancel.run_until_cancelled(proposed).await.ok_or(Stopping)? {
                 Ok(done) => match done.single() {
                     Ok(Reply::Session(reply)) => return Ok(Some(reply.session)),
-                    Ok(_) => self.fail("metadata answered another question than the one asked".to_owned()),
+                    Ok(_) => self.fail("unexpected response from the metadata quorum".to_owned()),
                     Err(reject) => self.fail(format!("the cluster ended this bookie's session: {reject}")),
                 },
                 // Asking again is safe: it is answered with the same session.
