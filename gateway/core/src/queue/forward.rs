@@ -84,7 +84,7 @@ impl Forwarder {
         }
     }
 
-    pub fn awaits(&self, job: JobId) -> bool {
+    pub fn expects(&self, job: JobId) -> bool {
         self.job.as_ref().is_some_and(|(awaited, _)| *awaited == job)
     }
 
@@ -98,6 +98,20 @@ impl Forwarder {
 
     pub fn pump(&mut self, cx: &mut Context, state: &mut State, counters: &mut Counters, source: &Source<'_>) {
         while self.job.is_none() && self.paused_until <= cx.clock && self.step(cx, state, counters, source) {}
+        // The records of the next batch are read while this one is under way.
+        if self.batch.is_some() {
+            self.read_picked(cx, source);
+        }
+    }
+
+    /// False: the first picked record is not in memory yet.
+    fn read_picked(&mut self, cx: &mut Context, source: &Source<'_>) -> bool {
+        let is_read = !self.copies || self.picked.front().is_none_or(|span| self.lane.get(span.first).is_some());
+        if !is_read && self.lane.can_read(cx) {
+            self.lane.clear();
+            self.lane.read(cx, source.name, self.picked.iter().copied().collect(), false, Detail::Records);
+        }
+        is_read
     }
 
     /// True: there may be another step.
@@ -130,16 +144,12 @@ impl Forwarder {
             cx.events.push(Event::Route { job, subscription, purpose: self.purpose, topic: topic.clone() });
             return false;
         }
-        let Some(first) = self.picked.front().map(|span| span.first) else {
+        if self.picked.is_empty() {
             self.picked = self.pick(cx, state, source.due).into();
             self.lane.clear();
             return true;
-        };
-        if self.copies && self.lane.get(first).is_none() {
-            if self.lane.can_read(cx) {
-                self.lane.clear();
-                self.lane.read(cx, source.name, self.picked.iter().copied().collect(), false, Detail::Records);
-            }
+        }
+        if !self.read_picked(cx, source) {
             return false;
         }
         self.collect(cx, state, source);

@@ -207,6 +207,9 @@ impl QueueMachine {
     fn flush(&mut self) {
         self.out.flush();
         let cx = &mut self.cx;
+        if cx.is_full && self.bytes < cx.limits.state_bytes {
+            self.queues.values_mut().for_each(|slot| slot.wake = cx.clock);
+        }
         (cx.appending, cx.is_full) = (self.out.appended + 1, self.bytes >= cx.limits.state_bytes);
         self.held.extend(cx.after_commit.drain(..).map(|event| (self.out.appended, event)));
     }

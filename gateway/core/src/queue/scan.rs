@@ -12,6 +12,7 @@ use super::api::Span;
 use super::event::JobId;
 use super::filter::Filter;
 use super::timer::{BLOCK_TYPE, Instruction, instruction};
+use super::unacked::overlaps;
 
 /// The ordering key of a whole partition. No record key has this hash.
 pub(super) const PARTITION_KEY: u64 = 0;
@@ -184,28 +185,31 @@ impl Scan {
                 }
                 None => (Content::Batch(batch), size),
             },
-            Detail::Records => {
-                let wanted = &self.read.wanted[self.span..];
-                let wanted = &wanted[..wanted.partition_point(|span| span.first < offsets.end)];
-                let is_wanted = |offset: Offset| {
-                    wanted
-                        .get(wanted.partition_point(|span| span.last < offset))
-                        .is_some_and(|span| span.first <= offset)
-                };
-                let verified = Batch::verify(batch.bytes().clone()).ok();
-                match verified
-                    .and_then(|batch| decode(&batch, |record| is_wanted(record.offset).then(|| detach(&record))))
-                {
-                    Some(records) => {
-                        let bytes =
-                            records.iter().map(|record| super::copies::size(record) + size_of::<Record>()).sum();
-                        (Content::Records(records), bytes)
-                    }
-                    None => (Content::Batch(batch), size),
+            Detail::Records => match select(&batch, &self.read.wanted[self.span..]) {
+                Some(records) => {
+                    let bytes = records.iter().map(|record| super::copies::size(record) + size_of::<Record>()).sum();
+                    (Content::Records(records), bytes)
                 }
-            }
+                None => (Content::Batch(batch), size),
+            },
         }
     }
+}
+
+/// The wanted records of a batch. Timers often want one of thousands, so the others are not decoded.
+fn select(batch: &Batch, wanted: &[Span]) -> Option<Vec<Record>> {
+    // The copies get a new CRC, which must not cover up damage.
+    let mut records = Batch::verify(batch.bytes().clone()).ok()?.records(DecodeLimits::default()).ok()?;
+    let (mut found, mut wanted) = (Vec::new(), wanted);
+    while let Some(span) = wanted.first() {
+        records.skip_before(span.first);
+        let Some(record) = records.next().transpose().ok()? else { break };
+        if overlaps(wanted, Span::one(record.offset)) {
+            found.push(detach(&record));
+        }
+        wanted = &wanted[wanted.partition_point(|span| span.last <= record.offset)..];
+    }
+    Some(found)
 }
 
 fn decode<T>(batch: &Batch, mut map: impl FnMut(Record) -> Option<T>) -> Option<Vec<T>> {

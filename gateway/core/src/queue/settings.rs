@@ -201,7 +201,7 @@ fn topic(value: &str) -> Result<Option<Arc<str>>, String> {
 /// The settings of a timer topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimerSettings {
-    /// `esker.forward.to`.
+    /// `esker.forward.to`. Empty if it was removed; then `paused` must be set.
     pub target: Arc<str>,
     /// `esker.forward.delays.ms`: the delay of a record without a time, by its `esker.attempts`. Empty: no delay.
     pub delays_ms: Vec<u64>,

@@ -201,7 +201,7 @@ impl Subscription {
     }
 
     pub fn on_read(&mut self, cx: &Context, chunk: Chunk) {
-        if self.dead_letters.lane.awaits(&chunk) {
+        if self.dead_letters.lane.expects(&chunk) {
             return self.dead_letters.lane.fill(cx, chunk);
         }
         self.read_at = cx.clock;

@@ -51,7 +51,7 @@ impl Lane {
         }
     }
 
-    pub fn awaits(&self, chunk: &Chunk) -> bool {
+    pub fn expects(&self, chunk: &Chunk) -> bool {
         self.job == Some(chunk.job)
     }
 
@@ -113,9 +113,9 @@ impl Window {
     }
 
     pub fn fill(&mut self, cx: &Context, chunk: Chunk) {
-        if self.ahead.awaits(&chunk) {
+        if self.ahead.expects(&chunk) {
             self.ahead.fill(cx, chunk);
-        } else if let Some(lane) = [&mut self.retry, &mut self.rescan].into_iter().find(|lane| lane.awaits(&chunk)) {
+        } else if let Some(lane) = [&mut self.retry, &mut self.rescan].into_iter().find(|lane| lane.expects(&chunk)) {
             lane.clear();
             lane.fill(cx, chunk);
         }

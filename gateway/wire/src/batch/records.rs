@@ -1,4 +1,4 @@
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use esker_types::Offset;
 
 use super::builder::Header;
@@ -48,6 +48,25 @@ impl Records {
             delta: -1,
             finished: false,
         }
+    }
+
+    /// Passes over the records below `offset` without decoding them. It stops at a malformed one, which `next` then reports.
+    pub fn skip_before(&mut self, offset: Offset) {
+        while let Some((len, delta)) = self.peek().filter(|(_, delta)| self.base_offset.saturating_add(*delta) < offset)
+        {
+            self.rest.advance(len);
+            (self.index, self.delta) = (self.index + 1, delta);
+        }
+    }
+
+    /// The encoded length and the offset delta of the next record.
+    fn peek(&self) -> Option<(usize, i64)> {
+        let mut front = &self.rest[..];
+        let len = usize::try_from(varint::take(&mut front)?).ok()?;
+        let mut body = front.get(1..len)?;
+        varint::take(&mut body)?;
+        let delta = varint::take(&mut body).filter(|delta| *delta > self.delta && self.index < self.count)?;
+        Some((self.rest.len() - front.len() + len, delta))
     }
 
     fn bad(&self, what: &'static str) -> BatchError {

@@ -210,3 +210,22 @@ proptest! {
         prop_assert_eq!(read_all(&batch), expected);
     }
 }
+
+#[test]
+fn skipping_records_leaves_the_same_rest_as_decoding_them() {
+    let mut batch = sample(Compression::Lz4).build(None);
+    batch.assign(10, 0);
+    let all: Vec<_> = batch.records(DecodeLimits::default()).unwrap().collect();
+    for (offset, skipped) in [(0, 0), (10, 0), (11, 1), (12, 2), (13, 3), (99, 3)] {
+        let mut records = batch.records(DecodeLimits::default()).unwrap();
+        records.skip_before(offset);
+        assert_eq!(records.collect::<Vec<_>>(), all[skipped..]);
+    }
+}
+
+#[test]
+fn a_control_batch_of_another_type_is_no_marker() {
+    let batch = Batch::verify(Batch::control(1_000, 5, b"a block of timers").into_bytes()).unwrap();
+    assert_eq!((batch.header().attributes, batch.producer(), batch.marker()), (0x20, None, None));
+    assert_eq!((batch.control_value(1_000), batch.control_value(1)), (Some(Bytes::from("a block of timers")), None));
+}

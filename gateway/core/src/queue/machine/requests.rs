@@ -185,7 +185,8 @@ impl QueueMachine {
         self.write_changes();
         let floors = self.queues.values().map(|slot| match &slot.queue {
             Queue::Subscription(subscription) => subscription.floor(&self.cx),
-            queue => queue.state().start(),
+            Queue::Timers(timers) => timers.floor(),
+            Queue::Unconfigured(state) => state.start(),
         });
         Ok(Response::Floor(floors.fold(Offset::MAX, Offset::min)))
     }
@@ -310,11 +311,11 @@ fn forwarder(queue: &mut Queue, job: JobId) -> Option<(&mut Forwarder, &mut Stat
     match queue {
         Queue::Subscription(subscription) => {
             let Subscription { dead_letters, state, counters, .. } = &mut **subscription;
-            dead_letters.awaits(job).then_some((dead_letters, state, counters))
+            dead_letters.expects(job).then_some((dead_letters, state, counters))
         }
         Queue::Timers(timers) => {
             let Timers { forwarders, state, counters, .. } = &mut **timers;
-            Some((forwarders.iter_mut().find(|forwarder| forwarder.awaits(job))?, state, counters))
+            Some((forwarders.iter_mut().find(|forwarder| forwarder.expects(job))?, state, counters))
         }
         Queue::Unconfigured(_) => None,
     }

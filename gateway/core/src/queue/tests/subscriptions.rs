@@ -245,6 +245,22 @@ fn limits_hold_back_new_records_and_forget_nothing() {
 }
 
 #[test]
+fn at_the_size_limit_of_a_partition_new_records_wait_until_another_subscription_shrinks() {
+    let spec = |name: &str| SubscriptionSpec { name: name.into(), id: 1, start: Start::Offset(0), settings: native() };
+    let config = Config { subscriptions: vec![spec(NAME), spec("other")], ..Config::default() };
+    let mut desk = Desk::new(config, Limits { state_bytes: 190, ..Limits::default() });
+    desk.produce_plain(10);
+    desk.send(Request::Skip { subscription: "other".into(), span: Span::one(0) });
+    desk.send(Request::Redrive { subscription: "other".into(), spans: vec![Span::one(0)] });
+    desk.join("a", 1, 1);
+    desk.join("b", 1, 1);
+    assert_eq!(desk.pushed(), [pushed("a", 0, 0, 1)]);
+    desk.send(Request::Skip { subscription: "other".into(), span: Span::one(0) });
+    desk.sleep(0);
+    assert_eq!(desk.pushed(), [pushed("b", 1, 1, 1)]);
+}
+
+#[test]
 fn redrive_skip_and_reset_are_durable() {
     let mut desk = Desk::subscription(native());
     desk.produce_plain(10);

@@ -124,16 +124,40 @@ fn paused_timers_keep_their_state() {
     }
 }
 
-/// Eighty times as many timers as stay resident, in random order.
+#[test]
+fn a_former_timer_topic_holds_back_retention_only_for_pending_timers() {
+    for (delay, floor) in [("0", i64::MAX), ("10", 0)] {
+        let mut desk = desk(|_| {}, Limits::default());
+        desk.produce([(None, "timer", headers(&[(DELAY, delay)]))]);
+        desk.config.timers = Some(TimerSettings { paused: true, ..TimerSettings::new("orders", "") });
+        desk.configure();
+        desk.produce_plain(1);
+        assert_eq!(desk.floor(), floor);
+    }
+}
+
+#[test]
+fn a_full_time_index_holds_back_new_timers_and_drains() {
+    let mut desk = desk(|_| {}, Limits { resident_timers: 4, block_timers: 2, blocks: 4, ..Limits::default() });
+    let delays: Vec<String> = (0..60).map(|at| (100_000 + at).to_string()).collect();
+    desk.produce(delays.iter().map(|delay| (None, delay.as_str(), headers(&[(DELAY, delay.as_str())]))));
+    assert_eq!(desk.status().reason, Reason::Limit(Limit::TimeIndex));
+    desk.sleep(99_999);
+    assert!(desk.forwarded(Purpose::Timer).is_empty());
+    desk.sleep(100);
+    assert_eq!(desk.forwarded(Purpose::Timer).len(), 60);
+}
+
+/// The proportions of a million timers over ten minutes, in random order, at the default limits.
 #[test]
 fn the_time_index_bounds_the_state_and_no_timer_is_late() {
-    const TIMERS: u64 = 20_000;
-    let limits = Limits { resident_timers: 256, block_timers: 16, decisions: 50, ..Limits::default() };
+    const TIMERS: u64 = 2_000;
+    let limits = Limits { resident_timers: 128, block_timers: 8, decisions: 15, ..Limits::default() };
     let mut desk = desk(|_| {}, limits);
     let (mut cancels, mut cancelled) = (Vec::new(), 0);
     for batch in 0..TIMERS / 100 {
         let times: Vec<String> =
-            (0..100).map(|i| (WALL + 1_000 + ((batch * 100 + i) * 7_919 % TIMERS) as i64 * 30).to_string()).collect();
+            (0..100).map(|i| (WALL + 1_000 + ((batch * 100 + i) * 7_919 % TIMERS) as i64 * 300).to_string()).collect();
         let base =
             desk.produce(times.iter().map(|time| (None, time.as_str(), headers(&[(DELIVER_AT, time.as_str())]))));
         cancels.push(base.to_string());
@@ -150,6 +174,6 @@ fn the_time_index_bounds_the_state_and_no_timer_is_late() {
     let blocks = desk.log.iter().filter(|batch| batch.header().is_control()).count() as u64;
     let largest = desk.state_log.iter().map(|record| record.len()).max().unwrap();
     println!("{blocks} blocks, largest state record {largest} bytes");
-    assert!(blocks * 16 < 20 * TIMERS && largest < 32 << 10, "{blocks} blocks, largest state record {largest} bytes");
+    assert!(blocks * 8 < 8 * TIMERS && largest < 4 << 10, "{blocks} blocks, largest state record {largest} bytes");
     assert_eq!(desk.status().waiting, 0);
 }

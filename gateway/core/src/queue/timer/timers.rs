@@ -58,7 +58,7 @@ impl Timers {
 
     pub fn on_read(&mut self, cx: &Context, chunk: Chunk) {
         let lanes = self.forwarders.iter_mut().map(|forwarder| &mut forwarder.lane);
-        if let Some(lane) = lanes.chain([&mut self.lane, &mut self.index.lane]).find(|lane| lane.awaits(&chunk)) {
+        if let Some(lane) = lanes.chain([&mut self.lane, &mut self.index.lane]).find(|lane| lane.expects(&chunk)) {
             lane.fill(cx, chunk);
         }
     }
@@ -135,7 +135,7 @@ impl Timers {
         }
         while self.lane.pop_before(self.state.next).is_some() {}
         let from = self.lane.end().unwrap_or(self.state.next);
-        if from < end && self.lane.bytes() < cx.limits.read_ahead_bytes / 2 {
+        if from < end && self.lane.bytes() <= cx.limits.read_ahead_bytes / 2 {
             self.lane.read(cx, &self.name, vec![Span::new(from, end - 1)], true, Detail::Timers);
         }
         stopped.unwrap_or(match self.state.next < cx.bounds.high_watermark {
@@ -210,6 +210,12 @@ impl Timers {
         let wake = if time == NEVER { NEVER } else { cx.clock + time.saturating_sub(ages).clamp(0, LOOK_MS) };
         let forwarders = self.forwarders.iter().map(|forwarder| forwarder.deadline(cx.clock));
         forwarders.chain([self.lane.deadline(cx.clock), self.index.deadline(cx.clock)]).fold(wake, i64::min)
+    }
+
+    /// The lowest offset that retention must keep. A topic that is no timer topic any more keeps only its pending timers.
+    pub fn floor(&self) -> Offset {
+        let start = self.state.start();
+        if self.settings.target.is_empty() && start == self.state.next { Offset::MAX } else { start }
     }
 
     pub fn status(&self, cx: &Context) -> Status {
