@@ -76,6 +76,12 @@ impl Mirror {
         let done = check.records().await;
         check.unless(done, Level::Blocker, "records");
         check.groups().await;
+        // A group that does not exist yet is no problem, but a missing ACL is.
+        if let Err(error) = self.admin().describe_group(&self.config.group).await
+            && error.code() == Some(ErrorCode::NotAuthorized)
+        {
+            check.note(Level::Blocker, "target", format!("the user requires Read on the group {}", self.config.group));
+        }
         check.access().await;
         check.findings
     }

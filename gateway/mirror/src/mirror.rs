@@ -1,5 +1,6 @@
 //! The two clusters of a mirror, and which of the target's topics belong to it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -75,6 +76,16 @@ impl Mirror {
         }
         topics.iter().try_for_each(|topic| topic.check_source(&layout))?;
         Ok(topics)
+    }
+
+    /// The selected topics of the source that have no mirror among `topics`.
+    pub(crate) fn missing<'a>(&self, layout: &'a Layout, topics: &[Topic]) -> Vec<&'a str> {
+        let known: BTreeSet<&str> = topics.iter().map(|topic| topic.at_source.as_str()).collect();
+        // If the source is the target itself, copying the copies would never end.
+        let copies: BTreeSet<&[u8]> = topics.iter().map(|topic| topic.on_target.id.as_slice()).collect();
+        let originals = layout.topics.iter().filter(|(_, topic)| !copies.contains(&topic.id.0[..]));
+        let names = originals.map(|(name, _)| name.as_str());
+        names.filter(|name| self.config.names.has_topic(name) && !known.contains(name)).collect()
     }
 
     /// The consumer group on the target in which `back` processes share partitions.

@@ -9,6 +9,7 @@ use esker_types::{AllRules, Offset};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::config::AclMode;
 use crate::error::{Error, Result};
 use crate::fence;
 use crate::mirror::{Mirror, Progress, Topic, at_source, describe, on_target};
@@ -50,6 +51,12 @@ impl Mirror {
         let selected = self.select(patterns).await?;
         let topics: Vec<Topic> = selected.iter().filter(|topic| topic.is_copied()).cloned().collect();
         let admin = self.admin();
+        if let Some(topic) = selected.iter().find(|topic| topic.state() == MirrorState::ReadOnly) {
+            let name = topic.name();
+            return Err(Error::Rejected(format!(
+                "{name} is read-only since `back --finish`; `esker mirror failover` makes it writable"
+            )));
+        }
         if topics.is_empty() {
             progress("the topics are promoted already");
             return recorded_ends(&admin, selected.iter().map(|topic| topic.name().to_owned()).collect()).await;
@@ -59,6 +66,11 @@ impl Mirror {
             fence.iter().for_each(|acl| progress(&format!("would add an ACL at the source: {}", fence::describe(acl))));
             topics.iter().for_each(|topic| progress(&format!("would promote {}", topic.name())));
             return Ok(Vec::new());
+        }
+        // `run` copies ACLs only now and then, and no longer after the promotion. Nothing is deleted here, because
+        // this command may have another user than the one whose ACLs `run` spares.
+        if self.config.acls != AclMode::Off {
+            self.sync_acls(AclMode::Add).await?.iter().for_each(|problem| progress(&format!("warning: {problem}")));
         }
         admin.set_mirror(changes(&topics, None, MirrorState::Promoting)).await?;
         let mut waiting = String::from("the fence");

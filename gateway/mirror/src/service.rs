@@ -151,7 +151,7 @@ impl Mirror {
                 let synced = group_sync.round(self).await;
                 note("groups", synced);
                 if self.config.acls != AclMode::Off && led.is_multiple_of(ROUNDS_PER_FULL_SYNC) {
-                    let synced = self.sync_acls().await;
+                    let synced = self.sync_acls(self.config.acls).await;
                     note("acls", synced);
                 }
                 if let Err(error) = self.watch_promoted(metrics, led.is_multiple_of(ROUNDS_PER_FULL_SYNC)).await {

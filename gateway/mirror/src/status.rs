@@ -196,10 +196,7 @@ impl Mirror {
                 (status.lag_records, status.lag_seconds, status.seconds_left) = (None, None, None);
             }
         }
-        let known: std::collections::BTreeSet<&str> = topics.iter().map(|topic| topic.at_source.as_str()).collect();
-        let missing =
-            layout.topics.keys().filter(|name| self.config.names.has_topic(name) && !known.contains(name.as_str()));
-        all.extend(missing.map(|name| TopicStatus {
+        all.extend(self.missing(&layout, &topics).into_iter().map(|name| TopicStatus {
             topic: self.config.names.on_target(name),
             state: "missing",
             lag_records: None,

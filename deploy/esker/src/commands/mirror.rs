@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use esker_client::Client;
+use esker_client::native::MirrorState;
 use esker_console::text;
 use esker_mirror::{Config, Level, Metrics, Mirror, Promote, Promoted, Verified};
 use prometheus_client::registry::Registry;
@@ -189,7 +190,7 @@ async fn verify(mirror: &Mirror, patterns: &[String], output: &Output) -> Result
 async fn failover(patterns: &[String], yes: bool, connect: &Connect, output: &Output) -> Result<()> {
     let admin = connect::connect(connect).await?.admin();
     let mut topics = esker_mirror::last_known_status(&admin, patterns).await?;
-    topics.retain(|topic| topic.is_copied());
+    topics.retain(|topic| topic.state != MirrorState::Promoted.name());
     if topics.is_empty() {
         eprintln!("the topics are promoted already");
         return Ok(());
@@ -202,7 +203,7 @@ async fn failover(patterns: &[String], yes: bool, connect: &Connect, output: &Ou
     });
     eprintln!("{}", table::lines(&["TOPIC", "LAST KNOWN LAG", "REPORTED"], &rows.collect::<Vec<_>>()).trim_end());
     eprintln!(
-        "The lag is lost, as is all that the source accepted since the mirror last reached it. If it is reachable, use promote."
+        "Records that the mirror has not copied are lost. If the source is reachable, use `esker mirror promote`."
     );
     if !yes {
         ensure!(

@@ -15,14 +15,14 @@ const ACLS_PER_REQUEST: usize = 100;
 
 impl Mirror {
     /// Copies ACLs and quotas.
-    pub(crate) async fn sync_acls(&self) -> Result<Vec<String>> {
+    pub(crate) async fn sync_acls(&self, mode: AclMode) -> Result<Vec<String>> {
         let topics = self.topics().await?;
         // After the last promotion, the target's ACLs are its own.
         if !topics.iter().any(Topic::is_copied) {
             return Ok(Vec::new());
         }
-        let mut problems = self.copy_acls(&topics).await.unwrap_or_else(|error| vec![format!("ACLs: {error}")]);
-        problems.extend(self.copy_quotas().await.unwrap_or_else(|error| vec![format!("quotas: {error}")]));
+        let mut problems = self.copy_acls(&topics, mode).await.unwrap_or_else(|error| vec![format!("ACLs: {error}")]);
+        problems.extend(self.copy_quotas(mode).await.unwrap_or_else(|error| vec![format!("quotas: {error}")]));
         Ok(problems)
     }
 
@@ -38,7 +38,7 @@ impl Mirror {
         Ok(self.admin().list_acls(&FilterAcls::default()).await?.into_iter().map(from_native).collect())
     }
 
-    async fn copy_acls(&self, topics: &[Topic]) -> Result<Vec<String>> {
+    async fn copy_acls(&self, topics: &[Topic], mode: AclMode) -> Result<Vec<String>> {
         let promoted: BTreeSet<&str> = topics.iter().filter(|topic| !topic.is_copied()).map(Topic::name).collect();
         let is_promoted =
             |acl: &Acl| acl.resource == acl::TOPIC && acl.pattern == acl::LITERAL && promoted.contains(&*acl.name);
@@ -52,7 +52,7 @@ impl Mirror {
             return Ok(problems);
         }
         problems = self.create_on_target(&grants).await?;
-        if self.config.acls == AclMode::Exact {
+        if mode == AclMode::Exact {
             let names = &self.config.names;
             let is_spared = |acl: &Acl| is_promoted(acl) || matches_any(&self.config.keep_acls_of, &acl.principal);
             let surplus = present.difference(&wanted).filter(|acl| is_covered(names, acl) && !is_spared(acl));

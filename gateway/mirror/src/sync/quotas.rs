@@ -15,7 +15,7 @@ use crate::source::printable;
 type Key = (Option<String>, Option<String>, Option<String>, String);
 
 impl Mirror {
-    pub(super) async fn copy_quotas(&self) -> Result<Vec<String>> {
+    pub(super) async fn copy_quotas(&self, mode: AclMode) -> Result<Vec<String>> {
         // With a prefix the target has other tenants, which defaults and the quotas of clients and addresses would hit too.
         let is_shared = !self.config.names.prefix().is_empty();
         let mut wanted: BTreeMap<Key, f64> = BTreeMap::new();
@@ -43,7 +43,7 @@ impl Mirror {
                 .filter(|(key, rate)| present.get(*key) != Some(*rate))
                 .map(|(key, rate)| (key.clone(), Some(*rate))),
         );
-        if self.config.acls == AclMode::Exact && !is_shared {
+        if mode == AclMode::Exact && !is_shared {
             let is_spared = |key: &Key| {
                 key.0.as_ref().is_some_and(|user| matches_any(&self.config.keep_acls_of, &format!("User:{user}")))
             };

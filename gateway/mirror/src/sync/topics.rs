@@ -1,6 +1,6 @@
 //! Topics, their partition counts and their configs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use esker_client::{ErrorCode, MirrorWriter};
 use futures_util::{StreamExt, stream};
@@ -46,8 +46,7 @@ pub struct TopicSync {
 
 /// The configs for the target. `effective` are those that it has; None for a new topic.
 pub fn wanted_configs(source: &Configs, effective: Option<&Settings>, keep_history: bool) -> Settings {
-    let normal =
-        |value: &str| value.split(',').map(str::trim).map(str::to_owned).collect::<std::collections::BTreeSet<_>>();
+    let normal = |value: &str| value.split(',').map(str::trim).map(str::to_owned).collect::<BTreeSet<_>>();
     let mut wanted = Settings::new();
     for (key, (value, is_override)) in &source.0 {
         let Some(mut value) = value.clone() else { continue };
@@ -79,14 +78,10 @@ impl TopicSync {
         let layout = mirror.source.refresh().await?;
         let topics = mirror.topics().await?;
         let known: BTreeMap<&str, &Topic> = topics.iter().map(|topic| (topic.at_source.as_str(), topic)).collect();
-        let needs_work = |name: &&str| match known.get(*name) {
-            None => mirror.config.names.has_topic(name),
-            Some(topic) => {
-                let has_grown = layout.topics[*name].partitions() > topic.partitions();
-                topic.is_copied() && topic.check_source(&layout).is_ok() && (with_configs || has_grown)
-            }
-        };
-        let names: Vec<&str> = layout.topics.keys().map(String::as_str).filter(needs_work).collect();
+        let has_grown = |topic: &Topic| layout.topics[&topic.at_source].partitions() > topic.partitions();
+        let following = topics.iter().filter(|topic| topic.is_copied() && topic.check_source(&layout).is_ok());
+        let mut names = mirror.missing(&layout, &topics);
+        names.extend(following.filter(|topic| with_configs || has_grown(topic)).map(|topic| topic.at_source.as_str()));
         let configs = mirror.source.topic_configs(&names).await?;
         let mut steps = Vec::new();
         for (name, configs) in names.into_iter().zip(configs) {

@@ -1,6 +1,6 @@
 //! A migration from the first check to the way back.
 
-use esker_client::native::{CommittedOffset, FilterAcls};
+use esker_client::native::{CommittedOffset, FilterAcls, MirrorChange, MirrorState};
 use esker_client::{Client, Compression, Record, TransactionConfig};
 
 use super::{Side, await_metric, json_lines, offsets, produce, records};
@@ -135,6 +135,8 @@ async fn a_cluster_moves_in_with_its_offsets_and_can_move_back() {
     target.ok(&["mirror", "back", file, "prices", "--finish"]);
     assert_eq!(records(&old, "prices", 0, false).await, records(&new, "prices", 0, false).await);
     assert_eq!((acl_count(&old).await, committed(&old, "billing").await), (3, vec![(4, "m".to_owned())]));
+    target.fails(&["mirror", "promote", file, "prices"], &["is read-only"]);
+    assert!(target.ok(&["mirror", "failover", "prices", "--yes"]).contains("prices is promoted"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,6 +151,10 @@ async fn a_standby_takes_over_and_the_old_primary_follows_it() {
     let mut mirror = standby.mirror(file).await;
     standby.caught_up(file);
     standby.fails(&["mirror", "promote", file, "*"], &["--producers-stopped"]);
+    let interrupted = MirrorChange::new("clean", &[], MirrorState::Following, MirrorState::Promoting);
+    new.admin().set_mirror(vec![interrupted]).await.expect("promoting");
+    standby.ok(&["mirror", "promote", file, "*", "--cancel"]);
+    assert!(json_lines(&standby.ok(&["mirror", "status", "--json"])).iter().all(|line| line["state"] == "following"));
     standby.fails(&["mirror", "promote", file, "typo"], &["no mirror topic matches"]);
     mirror.stop().await.expect("stops by itself");
     produce(&old, "lagging", 0, Compression::None, &["lost"]).await;

@@ -1,6 +1,6 @@
 //! Listeners of the source, and what `check` says about wrong credentials.
 
-use super::Side;
+use super::{Side, json_lines};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_authenticates_with_mutual_tls_and_plain_and_explains_failures() {
@@ -18,6 +18,12 @@ async fn check_authenticates_with_mutual_tls_and_plain_and_explains_failures() {
     side.ok(&["acl", "allow", "User:ann", "read", "topic:orders"]);
     side.ok(&["acl", "allow", "User:ann", "describe-configs", "topic:orders"]);
     assert!(side.ok(&["mirror", "check", file]).contains("--producers-stopped"));
+
+    // This source is its own target. The copy must not be copied again.
+    side.ok(&["acl", "allow", "User:ann", "read,describe-configs", "topic:copy.*"]);
+    let _mirror = side.mirror(file).await;
+    side.caught_up(file);
+    assert_eq!(json_lines(&side.ok(&["mirror", "status", file, "--json"])).len(), 1);
 
     let wrong = format!("password-file={}", side.broker.folder.path().join("wrong").display());
     for (set, reason) in
