@@ -11,7 +11,7 @@ use esker_bookie_core::journal::FileId;
 use esker_bookie_core::journal::storage::EXTENT_BYTES;
 
 /// Cloud volumes count a read of up to this size as one operation.
-pub(super) const OPERATION_BYTES: u64 = 256 << 10;
+const OPERATION_BYTES: u64 = 256 << 10;
 /// From this many small reads on, reading the whole extent takes no more operations.
 const READS_MIN: usize = (EXTENT_BYTES / OPERATION_BYTES) as usize;
 /// After this time the count starts again: the kernel may have evicted the extent.

@@ -2,7 +2,6 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -126,13 +125,8 @@ impl DiskFile {
         Ok(bytes)
     }
 
-    /// Starts loading a range into the page cache. A failure only makes the reads that follow slower.
-    pub fn start_loading(&self, position: u64, len: u64) {
-        let _ = rustix::fs::fadvise(&self.file, position, NonZeroU64::new(len), Advice::WillNeed);
-    }
-
-    /// Loads a range into the page cache without copying it, and waits for it. Unlike [`DiskFile::start_loading`] it uses the
-    /// kernel's read-ahead, whose large pages take half the CPU time.
+    /// Loads a range into the page cache without copying it, and waits for it. Unlike `POSIX_FADV_WILLNEED` it
+    /// gets the large pages of the kernel's read-ahead, which take half the CPU time.
     pub fn load(&self, mut position: u64, len: u64) -> io::Result<()> {
         let (sink, end) = (OpenOptions::new().write(true).open("/dev/null")?, position + len);
         while position < end {

@@ -13,7 +13,7 @@ use esker_bookie_core::journal::{FileId, JournalIds};
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 
-use super::demand::{Demand, OPERATION_BYTES};
+use super::demand::Demand;
 use super::recent::Recent;
 use super::{AlignedBuf, DiskFile, Fault, OpenMode, PAGE};
 use crate::reminder::Reminder;
@@ -180,16 +180,10 @@ impl ReadAt for JournalFiles {
 
     fn before_reading(&self, file: FileId, offset: u64) {
         let Some(load) = self.inner.demand.lock().load(file, offset) else { return };
-        // The read that follows reports an error.
-        let Ok(open) = self.open(file) else { return };
-        // Other readers wait until the requests are submitted: their small reads would split them.
-        load.call_once(|| {
-            // A call loads no more than the device's largest request, and skips what is loaded.
-            let len = EXTENT_BYTES + EXTENT_OVERLAP;
-            for step in [4 * OPERATION_BYTES, OPERATION_BYTES] {
-                (0..len).step_by(step as usize).for_each(|skipped| open.start_loading(offset + skipped, len - skipped));
-            }
-        });
+        // Other readers wait, since their small reads would split the request. A plain read makes the largest requests: advice
+        // loads single pages, of which a request holds a few hundred. An error is left to the read that follows.
+        let len = (EXTENT_BYTES + EXTENT_OVERLAP) as usize;
+        load.call_once(|| drop(self.read(file, offset, len)));
     }
 
     fn prefetch(&self, file: FileId, offset: u64, len: u64) {

@@ -83,10 +83,8 @@ impl Fetch {
         for (file, offset, reads) in extents().filter_map(|(hint, _)| hint) {
             storage.will_read(file, offset, reads);
         }
-        let mut following = extents().skip(1);
         let is_whole = extents().all(|(hint, parts)| {
-            // The next extent loads while this one is read.
-            for (file, offset, _) in [hint, following.next().and_then(|(hint, _)| hint)].into_iter().flatten() {
+            if let Some((file, offset, _)) = hint {
                 storage.before_reading(file, offset);
             }
             parts.iter().all(|part| self.block(storage, part, &mut out))
