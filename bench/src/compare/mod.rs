@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail};
 use serde::Serialize;
 use tokio::process::Command;
 
-use crate::cluster::{Cluster, Spec};
+use crate::cluster::Spec;
 use crate::load::stats::median;
 
 /// Copies of each record, in both.
@@ -107,16 +107,15 @@ pub struct Report {
 }
 
 /// Three bookies, two of which have a record on their disks when it is acknowledged.
-async fn esker(plan: &Plan) -> Result<Cluster> {
-    let spec = Spec {
+fn esker(plan: &Plan) -> Spec {
+    Spec {
         metadata: 1,
         bookies: COPIES,
         gateways: 1,
         data: plan.folder.join("esker"),
         esker: plan.esker.clone(),
         settings: Vec::new(),
-    };
-    Cluster::start(spec).await
+    }
 }
 
 /// Loads both in each round, each time into a topic of this name that is new. `tell` hears of each load.

@@ -1,6 +1,7 @@
 //! Subscriptions beside plain reads of the same records: rate with a backlog, and CPU time with many quiet partitions.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -13,7 +14,7 @@ use super::{Bar, Figure, Rig, now_us, parse, produce, value};
 use crate::cluster::metrics;
 use crate::cpu;
 
-const CONSUMERS: usize = 8;
+pub const CONSUMERS: usize = 8;
 const RECORD_BYTES: usize = 1_000;
 const KEYS: u64 = 100_000;
 const QUIET_RECORDS_PER_SECOND: u64 = 100;
@@ -60,6 +61,22 @@ pub async fn backlog(rig: &Rig, records: u64, rounds: usize) -> Result<Vec<Figur
         Figure::violations("records lost", missing),
         Figure::violations("records delivered twice", duplicates),
     ])
+}
+
+/// Records per second that eight consumers of a new shared subscription take from a topic, whatever its records hold.
+pub async fn shared(rig: &Rig, topic: &str, records: u64) -> Result<f64> {
+    let (clients, tally, seen) = (rig.clients(CONSUMERS).await?, Tally::new(records), AtomicU64::new(0));
+    rig.subscription(topic, "shared", &[]).await?;
+    rig.client.admin().subscription_status(topic, "shared").await?;
+    let (began, counted) = (Instant::now(), tally.clone());
+    let workers = Workers::start(&clients, (topic, "shared"), move |message| {
+        counted.see(seen.fetch_add(1, Ordering::Relaxed));
+        message.ack();
+        Ok(())
+    });
+    workers.await?.finish(&rig.client, &tally, records).await?;
+    ensure!(tally.missing() == 0, "{} records were not delivered", tally.missing());
+    Ok(records as f64 / began.elapsed().as_secs_f64())
 }
 
 /// A batch that several consumers share is sent to each of them.

@@ -10,6 +10,7 @@ use anyhow::Result;
 
 use super::jars::Jars;
 use super::{COPIES, Outcome, Plan, Report, by_turns, esker};
+use crate::cluster::Cluster;
 
 pub use client::Client;
 pub use librdkafka::Librdkafka;
@@ -19,7 +20,7 @@ const VERSION: &str = "4.4.0";
 /// Esker with three bookies against three brokers.
 pub async fn against_kafka(kit: &Path, client: &Client, plan: &Plan, tell: impl Fn(&str, &Outcome)) -> Result<Report> {
     let kit = &Jars::at(kit, include_str!("../../../kafka/broker/pom.xml")).await?;
-    let mut ours = esker(plan).await?;
+    let mut ours = Cluster::start(esker(plan)).await?;
     let theirs = brokers::Brokers::start(kit, &plan.folder.join("kafka"), COPIES, plan.peer_synced).await?;
     let doors: Vec<String> =
         ours.describe().roles.iter().filter_map(|role| role.addresses.get("kafka").cloned()).collect();

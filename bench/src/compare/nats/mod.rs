@@ -7,6 +7,7 @@ mod servers;
 use anyhow::{Result, ensure};
 
 use super::{COPIES, Outcome, Plan, Report, by_turns, esker, native};
+use crate::cluster::Cluster;
 use crate::record;
 
 pub use kit::Kit;
@@ -15,7 +16,7 @@ pub use kit::Kit;
 pub async fn against_nats(kit: &Kit, plan: &Plan, tell: impl Fn(&str, &Outcome)) -> Result<Report> {
     let (least, given) = (record::HEAD, plan.load.record_bytes);
     ensure!(given as usize >= least, "--record-bytes {given} is too little: Esker's client writes {least} at least");
-    let mut ours = esker(plan).await?;
+    let mut ours = Cluster::start(esker(plan)).await?;
     let theirs = servers::Servers::start(kit, &plan.folder.join("nats"), COPIES, plan.peer_synced)?;
     let (load, url) = (&plan.load, theirs.url());
     let report = by_turns(

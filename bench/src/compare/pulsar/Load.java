@@ -14,7 +14,11 @@ public class Load {
     public static void main(String[] args) throws Exception {
         int partitions = Integer.parseInt(args[3]), size = Integer.parseInt(args[4]), records = Integer.parseInt(args[5]);
         try (PulsarAdmin admin = PulsarAdmin.builder().serviceHttpUrl(args[1]).build();
-             PulsarClient client = PulsarClient.builder().serviceUrl(args[0]).build()) {
+             PulsarClient client = PulsarClient.builder().serviceUrl(args[0]).listenerThreads(2).build()) {
+            // The broker listens before it has created its default namespace.
+            while (!admin.tenants().getTenants().contains("public") || admin.namespaces().getNamespaces("public").isEmpty()) {
+                Thread.sleep(200);
+            }
             String rates = "";
             for (int count : new int[] {Math.min(records, 100_000), records}) {
                 admin.topics().createPartitionedTopic(args[2], partitions);
@@ -59,8 +63,8 @@ public class Load {
         }
         long began = System.nanoTime();
         consumers.forEach(Consumer::resume);
-        if (count > 0) received.await();
-        double rate = count > 0 ? records * 1e9 / (System.nanoTime() - began) : 0;
+        received.await();
+        double rate = records * 1e9 / (System.nanoTime() - began);
         for (Consumer<byte[]> consumer : consumers) consumer.close();
         return rate;
     }

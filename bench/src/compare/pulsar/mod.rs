@@ -1,4 +1,4 @@
-//! Apache Pulsar. Each system is loaded by its own client.
+//! Apache Pulsar. Each system's own client produces, and then eight consumers of a shared subscription drain the topic.
 
 use std::path::Path;
 
@@ -8,6 +8,7 @@ use tokio::process::Child;
 use super::jars::{Jars, listening};
 use super::{COPIES, Load, Outcome, Plan, Report, by_turns, esker, figures, native};
 use crate::cluster::ports;
+use crate::queue::{Rig, throughput};
 use crate::record;
 
 const VERSION: &str = "4.2.4";
@@ -28,18 +29,23 @@ pub async fn against_pulsar(kit: &Path, plan: &Plan, tell: impl Fn(&str, &Outcom
     let (least, given) = (record::HEAD, plan.load.record_bytes);
     ensure!(given as usize >= least, "--record-bytes is {given}; Esker's client requires at least {least}");
     let jars = Jars::at(kit, include_str!("pom.xml")).await?;
-    let mut ours = esker(plan).await?;
+    let mut ours = Rig::start(esker(plan)).await?;
     let theirs = Standalone::start(&jars, &plan.folder.join("pulsar"), plan.peer_synced).await?;
     let report = by_turns(
         plan,
         format!("Apache Pulsar {VERSION}"),
-        async |topic| native::produce(&ours, topic, &plan.load).await,
+        async |topic| {
+            let produced = native::produce(&ours.cluster, topic, &plan.load).await?;
+            let consumed_per_second = Some(throughput::shared(&ours, topic, plan.load.records).await?);
+            ours.client.admin().delete_topic(topic).await?;
+            Ok(Outcome { consumed_per_second, ..produced })
+        },
         async |topic| theirs.load(&jars, topic, &plan.load).await,
         tell,
     )
     .await?;
     drop(theirs);
-    ours.stop_all().await?;
+    ours.cluster.stop_all().await?;
     Ok(report)
 }
 
@@ -83,7 +89,7 @@ impl Standalone {
             &load.partitions.to_string(),
             &load.record_bytes.to_string(),
             &load.records.to_string(),
-            "0",
+            &throughput::CONSUMERS.to_string(),
         ]);
         figures("Pulsar's client", client, |output| read(output, load)).await
     }
@@ -91,7 +97,7 @@ impl Standalone {
 
 /// `records per second: 51234.5 80123.1`, of producing and of consuming.
 fn read(output: &str, load: &Load) -> Option<Outcome> {
-    let (produced, consumed) = output.rsplit_once("records per second: ")?.1.trim().split_once(' ')?;
-    let consumed_per_second = Some(consumed.parse().ok()?).filter(|rate| *rate > 0.0);
+    let (produced, consumed) = output.rsplit_once("records per second: ")?.1.lines().next()?.split_once(' ')?;
+    let consumed_per_second = Some(consumed.parse().ok()?);
     Some(Outcome { consumed_per_second, ..Outcome::new(load, produced.parse().ok()?, None) })
 }
