@@ -50,7 +50,8 @@ impl Queues {
         // A partition that is loading or moving is backed up in the next round.
         let Ok(Response::Copy { bytes, .. }) = self.call(&hosted, Request::Copy).await else { return Ok(()) };
         let news = hosted.log.news();
-        let version = Some((news.epoch, checksum::crc32c(&bytes)));
+        // Not a CRC-32C: a backup ends with its own, which gives all backups the same one.
+        let version = Some((news.epoch, checksum::key(0, &bytes)));
         if !news.is_ready() || *hosted.backed_up.lock() == version {
             return Ok(());
         }

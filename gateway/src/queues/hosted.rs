@@ -38,8 +38,8 @@ pub struct Hosted {
     pub cursors: Cursors,
     /// By subscription: its oldest unacked offset when last asked, and that record's timestamp.
     pub oldest: Mutex<HashMap<Name, (Offset, i64)>>,
-    /// Epoch and checksum of the last backup.
-    pub backed_up: Mutex<Option<(Epoch, u32)>>,
+    /// Epoch and hash of the last backup.
+    pub backed_up: Mutex<Option<(Epoch, [u64; 2])>>,
     /// The error says why no machine serves.
     mailbox: Mutex<Result<Mailbox, String>>,
 }

@@ -1,5 +1,6 @@
 //! What the leader of a partition does for an operator's request.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,7 +116,9 @@ impl Queues {
     }
 
     async fn shown(&self, hosted: &Hosted, status: queue::Status, until: Instant) -> Status {
-        let oldest_ms = match status.subscription.as_ref().filter(|_| status.backlog > 0) {
+        let end = hosted.data.news().high_watermark;
+        let lag = status.backlog.saturating_sub(self.lost(hosted, status.next..end));
+        let oldest_ms = match status.subscription.as_ref().filter(|_| lag > 0) {
             Some(name) => self.oldest_timestamp(hosted, name, status.start, until).await,
             None => None,
         };
@@ -125,8 +128,8 @@ impl Queues {
             partition: hosted.index,
             start: status.start,
             next: status.next,
-            end: hosted.data.news().high_watermark,
-            lag: status.backlog,
+            end,
+            lag,
             in_flight: status.in_flight,
             waiting: status.waiting + status.rejected,
             blocked_keys: status.blocked_keys,
@@ -145,6 +148,14 @@ impl Queues {
             late_ms: counters.late_ms,
             dropped: counters.dropped,
         }
+    }
+
+    /// How many of these offsets are declared lost. A restore leaves a gap of about 2^40.
+    fn lost(&self, hosted: &Hosted, offsets: Range<Offset>) -> u64 {
+        self.shared.gateway.cluster.view.read(|state| {
+            let lost = state.partition(hosted.data.id).into_iter().flat_map(|record| &record.lost);
+            lost.map(|lost| (lost.to.min(offsets.end) - lost.from.max(offsets.start)).max(0).unsigned_abs()).sum()
+        })
     }
 
     /// If the record cannot be read in time, the timestamp of an earlier oldest record stands in.

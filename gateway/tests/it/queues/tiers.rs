@@ -4,6 +4,7 @@ use esker_cache::recover::Options;
 use esker_cache::store::StoreMetrics;
 use esker_cache::{Store, StoreConfig};
 use esker_cache_core::backup::BackupName;
+use esker_cache_core::groups::CopyName;
 use esker_client::{Record, Start, TransactionConfig};
 use esker_metadata_core::{PartitionInfo, State, encode_snapshot, restore_commands};
 use esker_types::{BookieId, InstanceId, Member};
@@ -73,22 +74,32 @@ async fn a_restored_subscription_continues_from_its_backup() {
     let (world, client, url, bucket) = start(&[]).await;
     create(&client, Start::Earliest, &[]).await;
     produce(&client, 0..10).await;
+    roll(&world, &client, TOPIC).await;
+    let state = world.store.inspect(|state| state.state_topics().next().expect("a state topic").partitions[0]);
+    let directory = bucket.path().join(format!("groups/{state}"));
+    // A backup that has a new subscription also has all earlier acks.
+    let back_up = async |marker: &str| {
+        within(client.admin().create_subscription(TOPIC, marker, Start::Latest, &[])).await.expect("created");
+        let has_marker = |file: std::fs::DirEntry| {
+            let is_complete = format!("groups/{state}/{}", file.file_name().display()).parse::<CopyName>().is_ok();
+            is_complete && String::from_utf8_lossy(&std::fs::read(file.path()).unwrap_or_default()).contains(marker)
+        };
+        eventually(async || std::fs::read_dir(&directory).into_iter().flatten().flatten().any(has_marker)).await;
+    };
+    back_up("before the acks").await;
     let mut subscriber = subscribe(&client).await;
     let unacked = next(&mut subscriber).await;
     assert_eq!(consume(&mut subscriber, 6).await, numbered(1..7));
     within(unacked.release()).await.expect("released");
     within(subscriber.close()).await.expect("closed");
-    roll(&world, &client, TOPIC).await;
-    // Only a backup of the new leader is sure to have all acks.
-    let state = world.store.inspect(|state| state.state_partition(state.partition_of(TOPIC, 0)?).cloned());
-    let state = state.expect("a state partition");
-    let (directory, prefix) =
-        (bucket.path().join(format!("groups/{}", state.id)), format!("000-{:010}-", state.epoch.0));
-    let is_new = |name: &str| name.strip_prefix(&prefix).is_some_and(|end| end.parse::<u64>().is_ok());
-    let backups = || std::fs::read_dir(&directory).into_iter().flatten().flatten();
-    eventually(async || backups().any(|file| is_new(&file.file_name().to_string_lossy()))).await;
+    back_up("after the acks").await;
 
     let (_world, client) = restore(world, &url).await;
+    eventually(async || {
+        let status = client.admin().subscription_status(TOPIC, NAME).await;
+        status.is_ok_and(|partitions| partitions[0].backlog == 4)
+    })
+    .await;
     assert_eq!(consume(&mut subscribe(&client).await, 4).await, [numbered(0..1), numbered(7..10)].concat());
     all_acked(&client).await;
 }
