@@ -126,7 +126,7 @@ impl Plan {
             forward_records: rng.range(1, 4),
             resident_timers: *rng.pick(&[6, 6, 1_000]),
             block_timers: 2,
-            decisions: *rng.pick(&[2, 1_000]),
+            decisions: *rng.pick(&[5, 1_000]),
             snapshot_bytes: *rng.pick(&[200, 1 << 20]),
             ..Limits::default()
         };

@@ -91,6 +91,8 @@ pub struct Unacked {
     pub in_flight: u64,
     pub waiting: u64,
     pub dead: u64,
+    /// Entries that were ever removed.
+    pub removals: u64,
     /// Offsets that changed since the last log record.
     pub dirty: Vec<Span>,
     /// Record keys that lost an entry since the subscription last looked.
@@ -236,6 +238,7 @@ impl Unacked {
 
     fn remove(&mut self, first: Offset) -> Option<Entry> {
         let entry = self.entries.remove(&first)?;
+        self.removals += 1;
         let records = entry.span.count();
         match &entry.stage {
             Stage::Leased(lease) => {

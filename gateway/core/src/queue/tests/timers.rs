@@ -148,6 +148,21 @@ fn a_full_time_index_holds_back_new_timers_and_drains() {
     assert_eq!(desk.forwarded(Purpose::Timer).len(), 60);
 }
 
+#[test]
+fn new_timers_do_not_rewrite_the_index_while_the_target_is_unavailable() {
+    let mut desk = desk(|_| {}, Limits { resident_timers: 16, block_timers: 2, ..Limits::default() });
+    let target = std::mem::replace(&mut desk.target, Err("no leader".to_owned()));
+    for _ in 0..200 {
+        desk.produce([(None, "timer", Vec::new())]);
+        desk.sleep(1);
+    }
+    let blocks = desk.log.iter().filter(|batch| batch.header().is_control()).count();
+    assert!(blocks <= 100, "{blocks}");
+    desk.target = target;
+    desk.sleep(1_000);
+    assert_eq!(desk.forwarded(Purpose::Timer).len(), 200);
+}
+
 /// The proportions of a million timers over ten minutes, in random order, at the default limits.
 #[test]
 fn the_time_index_bounds_the_state_and_no_timer_is_late() {
@@ -174,6 +189,6 @@ fn the_time_index_bounds_the_state_and_no_timer_is_late() {
     let blocks = desk.log.iter().filter(|batch| batch.header().is_control()).count() as u64;
     let largest = desk.state_log.iter().map(|record| record.len()).max().unwrap();
     println!("{blocks} blocks, largest state record {largest} bytes");
-    assert!(blocks * 8 < 8 * TIMERS && largest < 4 << 10, "{blocks} blocks, largest state record {largest} bytes");
+    assert!(blocks * 8 < 4 * TIMERS && largest < 4 << 10, "{blocks} blocks, largest state record {largest} bytes");
     assert_eq!(desk.status().waiting, 0);
 }

@@ -28,9 +28,8 @@ pub const BLOCK_TYPE: i16 = 1_000;
 
 /// Blocks that are written together.
 const RUN: usize = 4;
-/// How long before its first time a block is read: if there is room, and if it displaces later timers.
+/// How long before its first time a block may be read.
 const AHEAD_MS: i64 = 60_000;
-const URGENT_MS: i64 = 10_000;
 const FAILED_PAUSE_MS: i64 = 500;
 
 #[derive(Default)]
@@ -42,6 +41,8 @@ pub struct Index {
     loading: Option<Loading>,
     /// Decisions that have no timer if they remain when the blocks up to this offset have been read.
     sweep: Option<(Offset, BTreeSet<Offset>)>,
+    /// This block is not worth reading before `Unacked::removals` has reached this number.
+    postponed: Option<(Offset, u64)>,
     paused_until: i64,
     error: Option<String>,
 }
@@ -88,9 +89,7 @@ impl Index {
             Some((order, _)) => order.first().map(|(first_due, _)| *first_due),
             None => state.blocks.map.values().map(|block| block.first_due).min(),
         };
-        let times =
-            first.into_iter().flat_map(|first| [first.saturating_sub(AHEAD_MS), first.saturating_sub(URGENT_MS)]);
-        times.filter(|time| *time > ages).fold(NEVER, i64::min)
+        first.map(|first| first.saturating_sub(AHEAD_MS)).filter(|time| *time > ages).unwrap_or(NEVER)
     }
 
     fn order(&mut self, state: &State) -> &mut (BTreeSet<(i64, Offset)>, Offset) {
@@ -190,20 +189,30 @@ impl Index {
     fn choose(&mut self, cx: &Context, state: &mut State) -> Option<Loading> {
         self.sweep(cx, state);
         let (ages, &(first_due, soonest)) = (cx.ages?, self.order(state).0.first()?);
-        if Self::is_crowded(cx, state) {
+        if Self::is_crowded(cx, state) || self.is_writing() {
             return None;
         }
-        let has_room = resident(state) + cx.limits.block_timers <= cx.limits.resident_timers;
-        let Unacked { due, checks, .. } = &state.unacked;
-        let displaces =
-            || [due, checks].iter().any(|times| times.last().is_some_and(|(latest, _)| first_due < *latest));
-        let is_due = (has_room && first_due <= ages + AHEAD_MS) || (first_due <= ages + URGENT_MS && displaces());
+        let is_due = first_due <= ages + AHEAD_MS && self.is_among_soonest(cx, state, soonest, first_due);
         let swept = || {
             self.sweep.as_ref().and_then(|(last, _)| state.blocks.map.keys().next().copied().filter(|at| at <= last))
         };
         let offset = is_due.then_some(soonest).or_else(swept)?;
         self.lane.clear();
         Some(Loading { offset, block: *state.blocks.map.get(&offset)?, rebuild: None })
+    }
+
+    /// Whether the timers up to `first_due` fill less than half of the resident ones' space. A block that was just written has all
+    /// of it before it, so it is not read back before half of those are forwarded.
+    fn is_among_soonest(&mut self, cx: &Context, state: &State, block: Offset, first_due: i64) -> bool {
+        let Unacked { due, checks, removals, .. } = &state.unacked;
+        if self.postponed.is_some_and(|(postponed, until)| postponed == block && *removals < until) {
+            return false;
+        }
+        let sooner: usize = [due, checks].iter().map(|times| times.range(..=(first_due, Offset::MAX)).count()).sum();
+        let excess = sooner.checked_sub(cx.limits.resident_timers / 2);
+        // Counting is too slow to repeat at every event.
+        self.postponed = excess.map(|excess| (block, removals + excess.max(cx.limits.block_timers / 4) as u64));
+        excess.is_none()
     }
 
     /// Decisions about timers that no block has would stay for ever. When there are too many, all blocks are read once.
