@@ -8,8 +8,9 @@ use tokio::time::Instant;
 
 use crate::error::Result;
 
-/// A process whose partitions have had no report for this long is presumed dead.
-const SILENT_AFTER: Duration = Duration::from_secs(6);
+/// A process reports on its first partition more often than this. It is presumed dead if the report stays overdue for as long
+/// again, which allows for a change of that partition.
+const SILENT_AFTER: Duration = Duration::from_secs(4);
 /// By then the coordinator has removed a dead member.
 const PRESUMED_DEAD_FOR: Duration = Duration::from_secs(60);
 
@@ -19,13 +20,13 @@ pub struct Membership {
     joined: Option<(Member, BTreeSet<String>)>,
     /// By member id.
     presumed_dead: BTreeMap<String, Instant>,
-    /// Members whose partition had no report at all, and since when.
-    unreported: BTreeMap<String, Instant>,
+    /// Members whose report is overdue, and since when.
+    overdue: BTreeMap<String, Instant>,
 }
 
 impl Membership {
     pub fn new(client: Client, group: String) -> Self {
-        Self { client, group, joined: None, presumed_dead: BTreeMap::new(), unreported: BTreeMap::new() }
+        Self { client, group, joined: None, presumed_dead: BTreeMap::new(), overdue: BTreeMap::new() }
     }
 
     /// Sends a heartbeat, and returns this process's share of `topics`. A partition that is not in `held` can go to another one.
@@ -46,23 +47,21 @@ impl Membership {
         let admin = self.client.admin();
         let members = admin.describe_group(&self.group).await?.members;
         self.presumed_dead.retain(|_, since| since.elapsed() < PRESUMED_DEAD_FOR);
-        self.unreported.retain(|id, _| members.iter().any(|member| member.id == *id));
+        self.overdue.retain(|id, _| members.iter().any(|member| member.id == *id));
         let mut abandoned = Held::new();
         for member in members {
             let assigned = member.assigned.iter().flat_map(|assigned| {
                 assigned.partitions.iter().map(|index| (assigned.topic.clone(), index.cast_unsigned()))
             });
             let assigned: Vec<(String, u32)> = assigned.filter(|partition| !own.contains(partition)).collect();
-            let Some((topic, index)) = assigned.first() else { continue };
+            let Some((topic, index)) = assigned.iter().min() else { continue };
             if !self.presumed_dead.contains_key(&member.id) {
-                let silence = match admin.describe_mirror(topic, *index).await?.reported_ms_ago {
-                    Some(ms) => {
-                        self.unreported.remove(&member.id);
-                        Duration::from_millis(ms)
-                    }
-                    None => self.unreported.entry(member.id.clone()).or_insert_with(Instant::now).elapsed(),
-                };
-                if silence < SILENT_AFTER {
+                let reported = admin.describe_mirror(topic, *index).await?.reported_ms_ago;
+                if reported.is_some_and(|ms| Duration::from_millis(ms) < SILENT_AFTER) {
+                    self.overdue.remove(&member.id);
+                    continue;
+                }
+                if self.overdue.entry(member.id.clone()).or_insert_with(Instant::now).elapsed() < SILENT_AFTER {
                     continue;
                 }
                 tracing::warn!(member = member.id, "another mirror process is silent; copying its partitions");

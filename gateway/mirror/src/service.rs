@@ -84,6 +84,9 @@ impl Mirror {
                         let task = AbortOnDropHandle::new(tokio::spawn(copier.run()));
                         running.insert(key, Running { topic: topic.clone(), position, _task: task });
                     }
+                    for (key, task) in running.iter() {
+                        task.position.lock().is_beacon = own.first() == Some(key);
+                    }
                     // The process with the first partition also copies group offsets and ACLs. Without partitions, all do.
                     leads.send_replace(
                         topics.keys().next().is_none_or(|first| running.contains_key(&(first.clone(), 0))),
@@ -204,7 +207,9 @@ impl Mirror {
             let positions: Vec<(String, Position)> =
                 running.lock().iter().map(|((topic, _), task)| (topic.clone(), task.position.lock().clone())).collect();
             let lag = metrics.show_positions(&positions, &mut shown);
-            let left = time_left.observe(Instant::now(), lag);
+            // The lag of these partitions is not known yet.
+            let starting = positions.iter().filter(|(_, at)| at.source_end.is_none() && !at.stopped).count();
+            let left = time_left.observe(Instant::now(), lag).filter(|_| starting == 0);
             metrics.seconds_left.set(left.map_or(-1, |left| i64::try_from(left.as_secs()).unwrap_or(i64::MAX)));
             metrics.source_up.set(self.source.is_up().into());
             metrics.buffer_bytes.set(self.source.buffered_bytes() as i64);
@@ -214,7 +219,9 @@ impl Mirror {
                 let bytes_per_second = (bytes - logged_bytes) / logged_at.elapsed().as_secs();
                 let time_left = left.map_or_else(|| "unknown".to_owned(), |left| Spoken(left).to_string());
                 match (is_behind, was_behind) {
-                    (true, _) => tracing::info!(lag_records = lag, bytes_per_second, time_left, "catching up"),
+                    (true, _) => {
+                        tracing::info!(lag_records = lag, starting, bytes_per_second, time_left, "catching up")
+                    }
                     (false, true) => tracing::info!(partitions = positions.len(), "caught up with the source"),
                     (false, false) => {}
                 }

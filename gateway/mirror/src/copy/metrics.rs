@@ -56,6 +56,8 @@ pub struct Position {
     /// The target has all that the source had at this time.
     pub complete_at_ms: i64,
     pub stopped: bool,
+    /// The first partition of the process. Its frequent reports show other processes that this one is running.
+    pub is_beacon: bool,
 }
 
 impl Metrics {

@@ -23,13 +23,16 @@ use crate::error::{Error, Result};
 use crate::mirror::{Mirror, Topic, now_ms};
 use crate::source::{Fetched, Route, SourceError};
 
-/// An idle or stopped partition reports to its leader on the target this often.
-const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+/// A stopped partition is retried this often, and a beacon reports to its leader on the target.
+const TICK: Duration = Duration::from_secs(2);
+/// Other idle or stopped partitions report this often. The leader raises a condition after 60 s.
+const REPORT_INTERVAL: Duration = Duration::from_secs(20);
 /// A retriable error counts as a stop after this time, which a change of leader does not take.
 const STOPPED_AFTER: Duration = Duration::from_secs(10);
 /// After this time a stalled append is given up, so that its buffer serves other partitions.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(60);
 const APPENDS_IN_FLIGHT: usize = 4;
+const OPENS_IN_FLIGHT: usize = 128;
 /// Each comparison holds a batch of both clusters.
 const COMPARISONS_IN_FLIGHT: usize = 16;
 
@@ -38,6 +41,7 @@ pub struct Shared {
     mirror: Mirror,
     metrics: Metrics,
     fetcher: Arc<Fetcher>,
+    opens: Semaphore,
     comparisons: Semaphore,
 }
 
@@ -49,6 +53,8 @@ pub struct Copier {
     /// Since the last successful fetch.
     failing_since: Option<Instant>,
     backoff: Backoff,
+    /// The reason of the stop that the target's leader has, and since when.
+    reported_stop: Option<(String, Instant)>,
 }
 
 /// One stream to the target, fed from one leader epoch of the source.
@@ -65,7 +71,8 @@ struct Session {
     is_first: bool,
     need: Need,
     in_flight: VecDeque<Append>,
-    report_at: Instant,
+    tick_at: Instant,
+    reported: Option<Instant>,
 }
 
 struct Append {
@@ -78,15 +85,30 @@ struct Append {
 impl Shared {
     pub fn new(mirror: Mirror, metrics: Metrics) -> Arc<Self> {
         let fetcher = Fetcher::new(mirror.source.clone(), mirror.config.bytes_per_second);
-        Arc::new(Self { mirror, metrics, fetcher, comparisons: Semaphore::new(COMPARISONS_IN_FLIGHT) })
+        Arc::new(Self {
+            mirror,
+            metrics,
+            fetcher,
+            opens: Semaphore::new(OPENS_IN_FLIGHT),
+            comparisons: Semaphore::new(COMPARISONS_IN_FLIGHT),
+        })
     }
 }
 
 impl Copier {
     pub fn new(shared: Arc<Shared>, topic: Arc<Topic>, index: u32) -> Self {
-        let position = Position { source_end: None, copied: 0, complete_at_ms: now_ms(), stopped: false };
+        let position =
+            Position { source_end: None, copied: 0, complete_at_ms: now_ms(), stopped: false, is_beacon: false };
         let backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
-        Self { shared, topic, index, position: Arc::new(Mutex::new(position)), failing_since: None, backoff }
+        Self {
+            shared,
+            topic,
+            index,
+            position: Arc::new(Mutex::new(position)),
+            failing_since: None,
+            backoff,
+            reported_stop: None,
+        }
     }
 
     pub fn position(&self) -> Arc<Mutex<Position>> {
@@ -113,24 +135,28 @@ impl Copier {
                 if !std::mem::replace(&mut self.position.lock().stopped, true) {
                     tracing::warn!(topic, partition, reason, "copying has stopped");
                 }
-                self.stay_stopped(&reason).await;
+                Box::pin(self.stay_stopped(&reason)).await;
                 // The comparison is not repeated: it would pass once the source's retention has removed the evidence.
                 if is_final {
                     loop {
-                        self.stay_stopped(&reason).await;
+                        Box::pin(self.stay_stopped(&reason)).await;
                     }
                 }
             }
             // While the source is down, the next attempt does this itself, and reports the error.
             if self.shared.mirror.source.is_up() {
-                let _ = self.shared.mirror.source.refresh().await;
+                let _ = Box::pin(self.shared.mirror.source.refresh()).await;
             }
         }
     }
 
     /// Reports `reason` to the target, and waits.
-    async fn stay_stopped(&self, reason: &str) {
-        let until = Instant::now() + REPORT_INTERVAL;
+    async fn stay_stopped(&mut self, reason: &str) {
+        let until = Instant::now() + TICK;
+        let reported = self.reported_stop.as_ref().filter(|(known, _)| known == reason).map(|(_, at)| *at);
+        if !self.is_report_due(reported) {
+            return sleep_until(until).await;
+        }
         let report = async {
             let mut writer = self.open().await?;
             let mut request = MirrorAppend::new(writer.opened().end, writer.opened().end);
@@ -139,10 +165,13 @@ impl Copier {
             writer.send(&request, Bytes::new()).await?;
             writer.acked().await
         };
-        if let Ok(Err(error)) = timeout(APPEND_TIMEOUT, report).await {
-            tracing::debug!(topic = self.topic.name(), partition = self.index, %error, "cannot report the stop");
-        }
+        let outcome = timeout(APPEND_TIMEOUT, report).await;
+        self.reported_stop = matches!(outcome, Ok(Ok(_))).then(|| (reason.to_owned(), Instant::now()));
         sleep_until(until).await;
+    }
+
+    fn is_report_due(&self, reported: Option<Instant>) -> bool {
+        self.position.lock().is_beacon || reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL)
     }
 
     async fn open(&self) -> Result<MirrorWriter, esker_client::Error> {
@@ -150,12 +179,14 @@ impl Copier {
     }
 
     async fn start(&self) -> Result<Session> {
-        let Shared { mirror, comparisons, .. } = &*self.shared;
+        let Shared { mirror, opens, comparisons, .. } = &*self.shared;
         let layout = if mirror.source.is_up() { mirror.source.layout() } else { mirror.source.refresh().await? };
         self.topic.check_source(&layout)?;
         let route = Arc::new(layout.route(&self.topic.at_source, self.index)?);
-        let _turn = comparisons.acquire().await;
+        let turn = opens.acquire().await;
         let writer = self.open().await?;
+        drop(turn);
+        let _turn = comparisons.acquire().await;
         let opened = writer.opened().clone();
         self.position.lock().copied = opened.end;
         match mirror.history(self.topic.name(), &route, opened.end).await? {
@@ -175,13 +206,16 @@ impl Copier {
             is_first: opened.end == 0,
             need: Need::Tail,
             in_flight: VecDeque::new(),
-            report_at: Instant::now() + REPORT_INTERVAL,
+            tick_at: Instant::now() + TICK,
+            reported: None,
         })
     }
 
     /// Every error ends the session, so that the next one compares the last record again (M6).
     async fn copy(&mut self) -> Result<Infallible> {
-        let mut session = self.start().await?;
+        // Rare steps are boxed, so that thousands of tasks do not reserve memory for them.
+        let mut session = Box::pin(self.start()).await?;
+        self.reported_stop = None;
         let mut fetching: Option<oneshot::Receiver<Fetched>> = None;
         loop {
             let has_capacity = session.in_flight.len() < APPENDS_IN_FLIGHT;
@@ -197,7 +231,7 @@ impl Copier {
                         fetching = Some(self.append(&mut session, log).await?);
                     }
                 }
-                () = sleep_until(session.report_at) => self.on_idle(&mut session).await?,
+                () = sleep_until(session.tick_at) => self.on_idle(&mut session).await?,
             }
         }
     }
@@ -211,7 +245,7 @@ impl Copier {
                 Ok(None)
             }
             Err(error) if error.code() == Some(code::OFFSET_OUT_OF_RANGE) => {
-                match self.shared.mirror.out_of_range(&session.route, session.fetch_at).await? {
+                match Box::pin(self.shared.mirror.out_of_range(&session.route, session.fetch_at)).await? {
                     OutOfRange::BelowLogStart(log_start) => session.fetch_at = log_start,
                     OutOfRange::Diverged(reason) => return Err(Error::Rejected(reason)),
                 }
@@ -288,14 +322,14 @@ impl Copier {
     }
 
     async fn on_idle(&mut self, session: &mut Session) -> Result<()> {
-        session.report_at = Instant::now() + REPORT_INTERVAL;
+        session.tick_at = Instant::now() + TICK;
         if let Some(oldest) = session.in_flight.front() {
             return if oldest.sent.elapsed() > APPEND_TIMEOUT { Err(stalled()) } else { Ok(()) };
         }
         // A fetch by name does not notice that the topic was recreated.
         self.topic.check_source(&self.shared.mirror.source.layout())?;
         // Until a fetch succeeds, the reason of the stop stays.
-        if self.position.lock().stopped {
+        if self.position.lock().stopped || !self.is_report_due(session.reported) {
             return Ok(());
         }
         let append = Append { sent: Instant::now(), bytes: 0, records: 0, complete_at_ms: None };
@@ -313,7 +347,8 @@ impl Copier {
         request.log_start = session.log_start;
         timeout(APPEND_TIMEOUT, session.writer.send(&request, batches)).await.map_err(|_| stalled())??;
         session.in_flight.push_back(append);
-        session.report_at = Instant::now() + REPORT_INTERVAL;
+        session.reported = Some(Instant::now());
+        session.tick_at = Instant::now() + TICK;
         Ok(())
     }
 

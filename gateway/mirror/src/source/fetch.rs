@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use esker_gateway_core::mirror::SourceLog;
 use esker_kafka::{Uuid, fetch};
 use esker_types::Offset;
@@ -108,7 +107,7 @@ fn log(route: &Route, mut partition: fetch::Partition) -> Result<SourceLog, Sour
     }
     let aborted = partition.aborted_transactions.iter().flatten().map(|found| (found.producer_id, found.first_offset));
     let aborted = aborted.collect();
-    let records = partition.records.0.pop().filter(|records| !records.is_empty()).unwrap_or_else(Bytes::new);
+    let records = partition.records.0.pop().filter(|records| !records.is_empty()).unwrap_or_default();
     // Kafka reads the three offsets one after the other.
     let last_stable = last_stable.min(high_watermark);
     Ok(SourceLog { log_start, last_stable, high_watermark, records, aborted })
