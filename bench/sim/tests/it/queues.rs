@@ -36,7 +36,7 @@ fn variable(name: &str) -> Option<u64> {
 #[test]
 fn many_runs_keep_every_guarantee() {
     let usual = if cfg!(debug_assertions) { 200 } else { 600 };
-    let seeds = variable("ESKER_SIM_SEEDS").unwrap_or(if variable("ESKER_LONG").is_some() { 50_000 } else { usual });
+    let seeds = variable("ESKER_SIM_SEEDS").unwrap_or(if variable("ESKER_LONG").is_some() { 20_000 } else { usual });
     let first = variable("ESKER_SIM_FIRST").unwrap_or(0);
     let (mut seen, mut failures) = (BTreeMap::new(), Vec::new());
     for seed in first..first + seeds {

@@ -205,7 +205,7 @@ impl QueueMachine {
         }
         self.flush();
         for spec in config.subscriptions.into_iter().filter(|spec| !spec.name.is_empty()) {
-            self.configure_subscription(spec);
+            self.configure_subscription(spec, config.as_of);
         }
         if let Some(settings) = config.timers {
             let timers = match self.remove("") {
@@ -225,11 +225,12 @@ impl QueueMachine {
         self.is_configured = true;
     }
 
-    fn configure_subscription(&mut self, spec: SubscriptionSpec) {
+    fn configure_subscription(&mut self, spec: SubscriptionSpec, as_of: u64) {
         match self.queues.get(&spec.name).map(|slot| slot.queue.state().id) {
             // This view of the metadata is older than the state.
-            Some(id) if id > spec.id => {}
-            Some(id) if id == spec.id => {
+            Some(id) if id > spec.id && id > as_of => {}
+            // A higher id that this view covers: the metadata was restored from before a reset.
+            Some(id) if id >= spec.id => {
                 let subscription = match self.remove(&spec.name) {
                     Some(Queue::Subscription(mut subscription)) => {
                         subscription.configure(spec.settings);

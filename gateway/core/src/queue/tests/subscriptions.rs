@@ -298,6 +298,9 @@ fn old_metadata_deletes_no_state_and_a_new_id_starts_afresh() {
     desk.config = current;
     desk.configure();
     assert_eq!(desk.status().start, 3);
+    desk.config.subscriptions[0].id = 4;
+    desk.reload();
+    assert_eq!(desk.status().start, 3, "restored metadata keeps the newer state");
     (desk.config.as_of, desk.config.subscriptions[0].id) = (6, 6);
     desk.configure();
     assert_eq!(desk.status().start, 0);
