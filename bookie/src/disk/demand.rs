@@ -43,6 +43,18 @@ impl Demand {
         extent.reads = extent.reads.saturating_add(reads);
     }
 
+    /// Whether the extent counts as loaded.
+    pub fn is_loaded(&self, file: FileId, offset: u64) -> bool {
+        self.extents.get(&(file, offset)).is_some_and(|extent| extent.load.is_completed())
+    }
+
+    /// The extent has left the page cache. A load that is in progress stays.
+    pub fn on_evicted(&mut self, file: FileId, offset: u64) {
+        if let Some(extent) = self.extents.get_mut(&(file, offset)).filter(|extent| extent.load.is_completed()) {
+            extent.load = Arc::new(Once::new());
+        }
+    }
+
     /// The load that must precede a read of the extent, if it is worth one and nobody has made it.
     pub fn load(&self, file: FileId, offset: u64) -> Option<Arc<Once>> {
         let extent = self.extents.get(&(file, offset))?;
@@ -65,6 +77,9 @@ mod tests {
     fn an_extent_is_loaded_once_when_its_readers_together_reach_the_threshold() {
         let (mut demand, now) = (Demand::default(), Instant::now());
         assert_eq!([3; 5].map(|reads| loads(&mut demand, now, 0, reads)), [false, false, true, false, false]);
+        assert!(demand.is_loaded(FILE, 0));
+        demand.on_evicted(FILE, 0);
+        assert_eq!([1; 2].map(|reads| loads(&mut demand, now, 0, reads)), [true, false]);
         assert!(loads(&mut demand, now + 2 * AGE_MAX, 0, READS_MIN), "it may have been evicted");
     }
 

@@ -6,7 +6,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Advice, FallocateFlags, OFlags};
-use rustix::io::Errno;
+use rustix::io::{Errno, ReadWriteFlags};
 
 use super::aligned::PAGE;
 
@@ -123,6 +123,14 @@ impl DiskFile {
         // The allocator may have given more room than was asked for.
         bytes.truncate(len);
         Ok(bytes)
+    }
+
+    /// Whether reading at `position` would wait for the disk. False if the file system cannot tell.
+    pub fn is_uncached(&self, position: u64) -> bool {
+        let mut byte = [0];
+        let read =
+            rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(&mut byte)], position, ReadWriteFlags::NOWAIT);
+        read == Err(Errno::AGAIN)
     }
 
     /// Loads a range into the page cache without copying it, and waits for it. Unlike `POSIX_FADV_WILLNEED` it

@@ -179,6 +179,11 @@ impl ReadAt for JournalFiles {
     }
 
     fn before_reading(&self, file: FileId, offset: u64) {
+        let is_loaded = self.inner.demand.lock().is_loaded(file, offset);
+        // The first page that the extent before does not load.
+        if is_loaded && self.open(file).is_ok_and(|open| open.is_uncached(offset + EXTENT_OVERLAP)) {
+            self.inner.demand.lock().on_evicted(file, offset);
+        }
         let Some(load) = self.inner.demand.lock().load(file, offset) else { return };
         // Other readers wait, since their small reads would split the request. A plain read makes the largest requests: advice
         // loads single pages, of which a request holds a few hundred. An error is left to the read that follows.
