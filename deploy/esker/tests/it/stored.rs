@@ -60,6 +60,14 @@ fn compare(broker: &Standalone, held: &Value) {
         let described = documents(&broker.ok(&["topic", "describe", topic, "--json"])).remove(0);
         says_the_same(&held["settings"][topic], &described["settings"], &format!("settings of {topic}"));
     }
+    for (topic, records) in held["read_only"].as_object().into_iter().flatten() {
+        let now = documents(&broker.ok(&[&["consume", topic], &READ[..]].concat()));
+        says_the_same(&in_order(records.as_array().expect("a list")), &in_order(&now), topic);
+    }
+    for (subscription, backlog) in held["backlogs"].as_object().into_iter().flatten() {
+        let now = documents(&broker.ok(&["subscription", "describe", subscription, "--json"])).remove(0);
+        assert_eq!(now["backlog"], *backlog, "{subscription}");
+    }
     for group in held["groups"].as_array().expect("a list") {
         let name = group["group"].as_str().expect("a name");
         let now = documents(&broker.ok(&["group", "describe", name, "--json"])).remove(0);

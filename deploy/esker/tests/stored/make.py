@@ -13,7 +13,6 @@ import socket
 import struct
 import subprocess
 import sys
-import tarfile
 import tempfile
 import time
 import urllib.request
@@ -146,6 +145,53 @@ def transact(kafka: str) -> None:
         consumer.close()
 
 
+def fill_queues(esker: str, environment: dict[str, str]) -> dict[str, int]:
+    """Acks, a dead letter and a pending timer. Returns the backlog of each subscription."""
+
+    def run(line: str, records: str = "") -> None:
+        subprocess.run([esker, *line.split()], env=environment, input=records, text=True, check=True, stdout=subprocess.DEVNULL)
+
+    for line in ("topic create jobs", "topic create jobs.later --config esker.forward.to=jobs",
+                 "subscription create jobs/workers --from earliest", "subscription create jobs/keyed --from earliest --mode key"):
+        run(line)
+    run("produce jobs --key-delimiter :", "".join(f"key {i % 7}:job {i}\n" for i in range(50)))
+    run("produce jobs.later --header esker.delay.ms=3153600000000", "in a century\n")
+    for options in ("workers --max 20", "workers --max 1 --reject broken", "keyed --max 5"):
+        run(f"consume jobs --subscription {options}")
+    run("consume jobs.dlq --from earliest --max 1")
+    return {"jobs/workers": 29, "jobs/keyed": 45, "jobs.later/__esker_timers": 1}
+
+
+def fill_mirror(esker: str, environment: dict[str, str], folder: Path) -> None:
+    """Mirrors committed and aborted transactions of another broker, as the topic `mirrored-accounts`."""
+    quic, kafka, http = (f"127.0.0.1:{port}" for port in free_ports(3))
+    file = folder / "mirror.toml"
+    file.write_text(f'source = "{kafka}"\ntopics = ["accounts"]\ngroups = []\nprefix = "mirrored-"\nkeep-history = true\n')
+    started = [start(esker, ["--data", str(folder / "source"), "--quic", quic, "--kafka", kafka, "--http", http], http)]
+    try:
+        admin = AdminClient({"bootstrap.servers": kafka})
+        admin.create_topics([NewTopic("accounts", 2, -1)])["accounts"].result(20)
+        transact(kafka)
+        started.append(subprocess.Popen([esker, "mirror", "run", file], env=environment))
+        subprocess.run([esker, "mirror", "status", file, "--wait", "1m"], env=environment, check=True)
+    finally:
+        for process in reversed(started):
+            process.terminate()
+            process.wait()
+
+
+def start(esker: str, args: list[str], http: str) -> subprocess.Popen[bytes]:
+    broker = subprocess.Popen([esker, "standalone", *args])
+    while True:
+        time.sleep(0.2)
+        assert broker.poll() is None
+        try:
+            urllib.request.urlopen(f"http://{http}/readyz", timeout=1)
+            return broker
+        except OSError:
+            pass
+
+
 def compactions(http: str) -> float:
     with urllib.request.urlopen(f"http://{http}/metrics") as answer:
         lines = answer.read().decode().splitlines()
@@ -159,7 +205,8 @@ def main() -> None:
         data = Path(folder, "data")
         quic, kafka, http = (f"127.0.0.1:{port}" for port in free_ports(3))
         args = ["--data", str(data), "--bookies", "3", "--quic", quic, "--kafka", kafka, "--http", http]
-        broker = subprocess.Popen([esker, "standalone", *args, *(word for key in SETTINGS for word in ("--set", key))])
+        args += [f"--set={setting}" for setting in SETTINGS]
+        broker = start(esker, args, http)
         environment = {**os.environ, "ESKER_SERVER": quic, "ESKER_CA": str(data / "tls" / "ca.pem")}
 
         def ask(*words: str) -> list[dict[str, object]]:
@@ -167,15 +214,14 @@ def main() -> None:
             return [json.loads(line) for line in said.splitlines()]
 
         try:
-            while True:
-                time.sleep(0.2)
-                try:
-                    urllib.request.urlopen(f"http://{http}/readyz", timeout=1)
-                    break
-                except OSError:
-                    pass
             fill(kafka)
+            # A restart closes the journal files, which the bookies then sort.
+            broker.terminate()
+            broker.wait()
+            broker = start(esker, args, http)
             transact(kafka)
+            backlogs = fill_queues(esker, environment)
+            fill_mirror(esker, environment, Path(folder))
             password = Path(folder, "password")
             password.write_text("a secret")
             words = ["--new-password-file", str(password), "--admin", "true"]
@@ -196,6 +242,11 @@ def main() -> None:
             held = {
                 "deleted": {"deleted": len(CODECS)},
                 "has_recovery_point": True,
+                "backlogs": backlogs,
+                "read_only": {
+                    topic: ask("consume", topic, "--from", "earliest", "--to-end", "--format", "json")
+                    for topic in ("jobs.dlq", "mirrored-accounts")
+                },
                 "settings": {topic: config for topic, (_, config) in TOPICS.items()},
                 "records": {
                     topic: ask("consume", topic, "--from", "earliest", "--to-end", "--format", "json") for topic in TOPICS
@@ -209,14 +260,9 @@ def main() -> None:
             broker.kill()
             broker.wait()
         (data / "held.json").write_text(json.dumps(held))
-
-        def no_keys(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
-            entry.uid = entry.gid = 0
-            entry.uname = entry.gname = ""
-            return None if entry.name.startswith("data/tls") else entry
-
-        with tarfile.open(out, "w:gz", compresslevel=9) as archive:
-            archive.add(data, "data", filter=no_keys)
+        # Journal files are mostly zeros, and keys are never committed.
+        options = ["--sparse", "--hole-detection=raw", "--owner=0", "--group=0", "--numeric-owner", "--exclude=data/tls"]
+        subprocess.run(["tar", "-czf", out, "-C", folder, *options, "data"], check=True)
     print(f"{out}: {out.stat().st_size} bytes")
 
 
