@@ -3,7 +3,7 @@
 
     sudo python3 bench/kafka/wan.py target/release/esker target/release/esker-bench "$(bench/kafka/librdkafka.sh target/librdkafka)"
 
-Requires root and curl. The broker and the clients run in two new network namespaces. This script carries their packets between two TUN devices,
+Requires root and curl. Broker and clients run in two new network namespaces. This script carries packets between two TUN devices,
 so both protocols see the same link; the first row shows what the link itself can carry. Each client uses one connection."""
 
 import argparse
