@@ -82,7 +82,7 @@ def measure(options: argparse.Namespace, inside: list[str], ca: str, megabytes: 
     rates = {}
     for name, command in commands.items():
         began = time.monotonic()
-        subprocess.run([*inside, *command], check=True, stdout=subprocess.DEVNULL, timeout=600)
+        subprocess.run([*inside, *command], check=True, capture_output=True, timeout=600)
         rates[name] = megabytes / (time.monotonic() - began)
     return rates
 

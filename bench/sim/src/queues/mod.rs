@@ -289,7 +289,7 @@ impl<R: Rules> World<R> {
     fn new_record(&mut self) -> log::Record {
         let timer = self.plan.settings.is_none().then(|| self.new_timer());
         let key = (timer.is_none() && self.rng.chance(950)).then(|| self.rng.below(self.plan.keys));
-        log::Record { key, tag: self.rng.pick(&["a", "b", "c"]), timer, ..log::Record::default() }
+        log::Record { key, tag: self.rng.pick::<&str>(&["a", "b", "c"]), timer, ..log::Record::default() }
     }
 
     fn end_transaction(&mut self) {
