@@ -39,9 +39,13 @@ pub fn configured<C: RoleConfig>(args: Role, node: fn(&C) -> &NodeConfig) -> Res
     Ok(Configured { file, settings })
 }
 
+/// While a voter is down, openraft logs every attempt to reach it, 30 lines a second. The condition `no-spare` reports that once.
+const LOG_FILTER: &str = "info,openraft=warn,openraft::replication=off,openraft::engine::handler::replication_handler=error,\
+                          foyer_storage=warn";
+
 pub async fn metadata(configured: Configured<MetadataFile>) -> Result<()> {
     let Configured { file, settings } = configured;
-    let recent = logging::start("info,openraft=warn,foyer_storage=warn");
+    let recent = logging::start(LOG_FILTER);
     limits::raise();
     let door = Door::open(&file.node.http, "metadata", Box::new(|| Err("reads its log".to_owned())))?;
     let network = links(NodeRole::Metadata, &file.metadata.node_name, &file.node)?;
