@@ -22,6 +22,7 @@ from drill import TIMEOUT, Failed, wait
 
 TOPICS = {"orders": 6, "balances": 2, "debit": 2, "credit": 2}
 PARTITIONS = [(topic, partition) for topic, count in TOPICS.items() for partition in range(count)]
+TRANSFER_PARTITIONS = [(topic, partition) for topic, partition in PARTITIONS if topic in ("debit", "credit")]
 BALANCE_KEYS = 10
 # Seconds between two records of a partition.
 INTERVAL = 0.2
@@ -48,7 +49,8 @@ class Ack:
 
 
 def bounded(call: Callable[[], None]) -> None:
-    """Fails a call that overruns its timeout: after all brokers were down, `send_offsets_to_transaction` can block forever."""
+    """Fails a call that overruns its timeout. If the group coordinator has left the cluster, `send_offsets_to_transaction` can block
+    forever: https://github.com/confluentinc/librdkafka/issues/5511"""
     outcome: queue.Queue[KafkaException | None] = queue.Queue()
 
     def run() -> None:
@@ -88,7 +90,7 @@ class Load:
             self.cluster.esker("topic", "create", topic, "--partitions", str(partitions), *options)
         self.cluster.allow("read,write", *(f"topic:{topic}" for topic in TOPICS))
         self.cluster.allow("read", "group:billing", "group:teller", "group:audit")
-        self.cluster.allow("write", "transaction:teller")
+        self.cluster.allow("write", "transaction:teller", "transaction:probe")
 
     def start(self) -> None:
         """Starts new clients, and waits until each has made progress."""
@@ -112,6 +114,18 @@ class Load:
         """Tells the clients to stop, without waiting for them. They cannot be started again."""
         self.abandoned = True
         self.stopping.set()
+
+    def probe_transaction(self, timeout: float) -> None:
+        """A new client writes to every partition of the transfers, and aborts. It does not depend on the call that `bounded` guards."""
+        producer, written = Producer(self.config({"transactional.id": "probe"})), list[Ack]()
+        producer.init_transactions(timeout)
+        producer.begin_transaction()
+        for topic, partition in TRANSFER_PARTITIONS:
+            producer.produce(topic, "probe", "probe", partition, on_delivery=partial(self.delivered, written, time.monotonic()))
+        producer.flush(timeout)
+        producer.abort_transaction(timeout)
+        if len(written) < len(TRANSFER_PARTITIONS):
+            raise Failed(f"a transaction could write to only {len(written)} of {len(TRANSFER_PARTITIONS)} partitions")
 
     def unwritten(self, since: float) -> list[tuple[str, int]]:
         """The partitions that have not acknowledged a record sent after `since`."""

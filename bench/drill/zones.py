@@ -5,7 +5,7 @@ import time
 import audit
 from cluster import Cluster
 from drill import Drill, Failed, eventually
-from load import Load
+from load import TRANSFER_PARTITIONS, Load
 from store import Store
 from worker import Worker
 
@@ -44,10 +44,13 @@ def lose_zone(drill: Drill, cluster: Cluster, load: Load, zone: str) -> None:
     drill.step(f"kill zone {zone}: {', '.join(node.name for node in nodes)}")
     cluster.kill(nodes)
     killed = time.monotonic()
-    if not eventually(lambda: not load.unwritten(killed), 3 * WRITABLE_WITHIN, interval=0.05):
+    load.probe_transaction(3 * WRITABLE_WITHIN)
+    if not eventually(lambda: set(load.unwritten(killed)) <= set(TRANSFER_PARTITIONS), 3 * WRITABLE_WITHIN, interval=0.05):
         pages = cluster.conditions("page") or "none"
         raise Failed(f"{load.unwritten(killed)} not writable {3 * WRITABLE_WITHIN} s after zone {zone} was lost; paging: {pages}")
     drill.within(f"zone {zone} down: every partition writable after", time.monotonic() - killed, WRITABLE_WITHIN)
+    load.wait_for_writes()
+    drill.step(f"the transfers' own client resumed after {time.monotonic() - killed:.1f} s")
     # An open transaction hides the records after it, so only those from before the loss must be visible by now.
     acks = [ack for ack in list(load.acks) if ack.acked < killed]
     drill.none(f"zone {zone} down: acked records unreadable", audit.lost(acks, audit.read(cluster.client())), len(acks))
