@@ -24,6 +24,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 TOPICS: dict[str, tuple[int, dict[str, str]]] = {
     "orders": (3, {"segment.bytes": "8192", "max.message.bytes": "2000000"}),
     "events": (2, {"message.timestamp.type": "LogAppendTime", "retention.ms": "864000000000", "segment.bytes": "2048"}),
+    # Many small batches, for which bookies sort their journal file.
+    "keyed": (4, {"esker.offload": "false"}),
     # Never closed: read from the journals alone.
     "open": (1, {"esker.offload": "false"}),
     "table": (1, {"cleanup.policy": "compact", "esker.deletion.protection": "true"}),
@@ -79,11 +81,20 @@ def set_cluster_default(kafka: str, key: str, value: str) -> None:
     assert error == 0, f"{key}: error {error}"
 
 
-def fill(kafka: str) -> None:
+def create(kafka: str) -> None:
     admin = AdminClient({"bootstrap.servers": kafka})
     topics = [NewTopic(name, count, -1, config=config) for name, (count, config) in TOPICS.items()]
     for done in admin.create_topics([*topics, NewTopic("deleted", 1, -1)]).values():
         done.result(20)
+    producer = Producer({"bootstrap.servers": kafka, "linger.ms": 0})
+    for i in range(12):
+        for partition in range(4):
+            producer.produce("keyed", f"{i}".encode(), partition=partition)
+        producer.flush(30)
+
+
+def fill(kafka: str) -> None:
+    admin = AdminClient({"bootstrap.servers": kafka})
     for number, codec in enumerate(CODECS):
         producer = Producer({"bootstrap.servers": kafka, "compression.type": codec, "enable.idempotence": number % 2 == 0})
         for i in range(120):
@@ -132,7 +143,7 @@ def transact(kafka: str) -> None:
         producer = Producer({"bootstrap.servers": kafka, "transactional.id": number})
         producer.init_transactions(30)
         consumer = Consumer({"bootstrap.servers": kafka, "group.id": "paid"})
-        for i in range(30):
+        for i in range(18):
             producer.begin_transaction()
             for record in range(size):
                 producer.produce("accounts", f"{number} {i} {record} ".encode() * 9, partition=record % 2)
@@ -192,10 +203,10 @@ def start(esker: str, args: list[str], http: str) -> subprocess.Popen[bytes]:
             pass
 
 
-def compactions(http: str) -> float:
+def counter(http: str, name: str) -> float:
     with urllib.request.urlopen(f"http://{http}/metrics") as answer:
         lines = answer.read().decode().splitlines()
-    return sum(float(line.split()[-1]) for line in lines if line.startswith("esker_gateway_compactions_total"))
+    return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
 
 
 def main() -> None:
@@ -214,11 +225,12 @@ def main() -> None:
             return [json.loads(line) for line in said.splitlines()]
 
         try:
-            fill(kafka)
+            create(kafka)
             # A restart closes the journal files, which the bookies then sort.
             broker.terminate()
             broker.wait()
             broker = start(esker, args, http)
+            fill(kafka)
             transact(kafka)
             backlogs = fill_queues(esker, environment)
             fill_mirror(esker, environment, Path(folder))
@@ -236,8 +248,9 @@ def main() -> None:
                 subprocess.run([esker, *what], env=environment, check=True)
             # Segments are folded, copies of the metadata and of the groups' offsets made, and compaction is done.
             passes = -1.0
-            while passes != (passes := compactions(http)):
+            while passes != (passes := counter(http, "esker_gateway_compactions_total")):
                 time.sleep(15)
+            assert counter(http, "esker_bookie_files_sorted_total") > 0
             subprocess.run([esker, "cluster", "flush"], env=environment, check=True)
             held = {
                 "deleted": {"deleted": len(CODECS)},
@@ -262,7 +275,7 @@ def main() -> None:
         (data / "held.json").write_text(json.dumps(held))
         # Journal files are mostly zeros, and keys are never committed.
         options = ["--sparse", "--hole-detection=raw", "--owner=0", "--group=0", "--numeric-owner", "--exclude=data/tls"]
-        subprocess.run(["tar", "-czf", out, "-C", folder, *options, "data"], check=True)
+        subprocess.run(["tar", "-I", "gzip -9", "-cf", out, "-C", folder, *options, "data"], check=True)
     print(f"{out}: {out.stat().st_size} bytes")
 
 
