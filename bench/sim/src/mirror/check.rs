@@ -48,7 +48,9 @@ impl<R: Rules> World<R> {
             ));
         }
         let is_missing = |(value, written): &(&_, &Written)| {
-            !copied.contains(*value) && !written.removed && !written.truncated && !has_truncated
+            // Readers are told of offsets that an operator declared lost, so those are no silent gap.
+            let is_excused = written.removed || written.truncated || self.oracle.is_lost(record.id, written.offset);
+            !copied.contains(*value) && !is_excused && !has_truncated
         };
         match source.written.iter().filter(is_missing).map(|(_, written)| written.offset).min() {
             Some(offset) if offset < mirrored_to => return Err(("M1", format!("offset {offset} became a gap"))),

@@ -70,3 +70,9 @@ fn rolls_under_overload_back_off() {
 fn a_rolled_back_disk_keeps_the_fence_of_a_closed_segment() {
     assert_clean(&Plan::from_seed(8_589_944_665));
 }
+
+/// An operator force-closed a mirror's segment, and the checker took the range that was declared lost for a silent gap.
+#[test]
+fn a_range_declared_lost_is_no_gap_in_a_mirror() {
+    assert_clean(&Plan::from_seed(1_125_899_906_843_772));
+}
