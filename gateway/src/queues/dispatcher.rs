@@ -20,7 +20,6 @@ use super::hosted::Hosted;
 use super::plan::Plan;
 use super::{Pushed, Shared, forward, reader};
 use crate::coordinators::host::{Outcome, append, committed, let_go, trim};
-use crate::read::first_at_time;
 use crate::storage::partition::{News, QueueLink};
 
 /// Messages that wait for one dispatcher. When it is full, senders wait.
@@ -197,13 +196,21 @@ impl Dispatcher {
 
     fn configure(&mut self) {
         let (plan, index) = (self.plan.borrow_and_update().clone(), self.hosted.index);
-        self.attached.retain(|(name, _), attachment| {
-            outdated(&plan, index, name, attachment).map(|error| attachment.end(error)).is_none()
-        });
+        let ended: Vec<_> = self
+            .attached
+            .extract_if(|(name, _), attachment| {
+                outdated(&plan, index, name, attachment).map(|error| attachment.end(error)).is_some()
+            })
+            .collect();
         self.hosted.oldest.lock().retain(|name, _| plan.subscription(name).is_some());
         // A new start offset can be above the bounds that the machine has seen.
         self.send_bounds(None);
         self.request(Request::Configure(plan.config(index)), None);
+        // The machine keeps its consumers if the plan's generation is older than its state.
+        for ((subscription, member), attachment) in ended {
+            let session = attachment.machine_session();
+            self.request(Request::Leave { subscription, member, session, leases: Leaving::Release }, None);
+        }
         self.floor_due = Instant::now();
     }
 
@@ -294,12 +301,6 @@ impl Dispatcher {
             Event::Read(read) => {
                 self.spawn(|shared, hosted| async move { Request::Read(reader::read(&shared, &hosted, read).await) })
             }
-            Event::Locate { job, timestamp_ms } => self.spawn(|shared, hosted| async move {
-                let news = hosted.data.news();
-                let found = first_at_time(&shared.gateway.read, &hosted.data, news, timestamp_ms).await;
-                let offset = found.map(|found| found.map_or(news.high_watermark, |found| found.offset));
-                Request::Located { job, offset: offset.map_err(|error| error.message) }
-            }),
             Event::Route { job, subscription, purpose, topic } => self.spawn(|shared, hosted| async move {
                 let target = forward::route(&shared.gateway, &hosted, subscription.as_deref(), purpose, &topic).await;
                 Request::Routed { job, target }

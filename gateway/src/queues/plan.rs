@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use esker_gateway_core::queue::{Config, Mode, Settings, Start, SubscriptionSpec, TimerSettings};
+use esker_gateway_core::queue::{Config, Mode, Settings, SubscriptionSpec, TimerSettings};
 use esker_metadata_core::mirror::MirrorState;
 use esker_metadata_core::queues::{Forwarder, SubscriptionKind, SubscriptionRecord};
 use esker_metadata_core::{GroupRecord, State, TopicRecord};
@@ -56,9 +56,9 @@ impl Plan {
     pub fn config(&self, index: u32) -> Config {
         let is_timers = |one: &&Subscription| one.record.kind == SubscriptionKind::Timers;
         let spec = |one: &Subscription| {
-            let (id, offset) = one.record.start(index);
+            let (id, start) = one.record.start(index);
             let (name, settings) = (one.record.name.as_str().into(), one.settings.clone());
-            SubscriptionSpec { name, id, start: Start::Offset(offset), settings }
+            SubscriptionSpec { name, id, start, settings }
         };
         Config {
             topic: self.topic.name.as_str().into(),

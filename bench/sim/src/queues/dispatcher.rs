@@ -51,9 +51,6 @@ impl<R: Rules> World<R> {
         let result = match job {
             Event::Read(read) => Request::Read(self.log.read(read, self.rng.range(u64::from(!fails), 6), fails)),
             Event::Probe { job } => return self.report_bounds(Some(job)),
-            Event::Locate { job, .. } => {
-                Request::Located { job, offset: (!fails).then_some(self.log.start).ok_or_else(injected) }
-            }
             Event::Route { job, purpose, .. } => {
                 self.targets.producer_ids += 1;
                 let (partition, producer) = (PartitionId(purpose as u64), ProducerId(self.targets.producer_ids));

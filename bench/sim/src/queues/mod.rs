@@ -14,7 +14,7 @@ mod timers;
 use std::collections::BTreeMap;
 
 use esker_gateway_core::queue::{
-    Config, Filter, Limits, Mode, Request, Settings, Start, SubscriptionSpec, TimerSettings, retention_limit,
+    Config, Filter, Limits, Mode, Request, Settings, SubscriptionSpec, TimerSettings, retention_limit,
 };
 use esker_types::{Offset, Rules};
 
@@ -50,7 +50,6 @@ pub struct Report {
 struct Plan {
     /// None: a timer topic.
     settings: Option<Settings>,
-    start: Start,
     limits: Limits,
     /// Consumers use the requests of share groups.
     pulls: bool,
@@ -132,7 +131,6 @@ impl Plan {
         };
         Self {
             settings: (!has_timers).then_some(settings),
-            start: *rng.pick(&[Start::Offset(0), Start::Time(0)]),
             limits,
             pulls: rng.chance(400),
             keys: *rng.pick(&[2, 5, 30]),
@@ -146,7 +144,7 @@ impl Plan {
         let spec = |settings: &Settings| SubscriptionSpec {
             name: SUBSCRIPTION.into(),
             id: 1,
-            start: self.start,
+            start: 0,
             settings: settings.clone(),
         };
         let timers = TimerSettings {

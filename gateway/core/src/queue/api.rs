@@ -72,21 +72,17 @@ pub enum Request {
     Skip { subscription: Name, span: Span },
     /// Makes acked records unacked again, with delivery count 0; all or none. [`Response::Redriven`], when committed.
     Redrive { subscription: Name, spans: Vec<Span> },
-    /// Forgets all state and continues at `offset`. Answered when committed.
-    Reset { subscription: Name, offset: Offset },
     /// [`Response::Described`], when the state that it shows is committed. None: all subscriptions and the timers.
     Describe { subscription: Option<Name> },
 
     /// [`Response::Events`], as soon as there is one. A second request ends the first with an empty list.
     Events,
-    /// Answered when the start offsets of new subscriptions are committed, except those that wait for [`Event::Locate`].
+    /// Answered when the start offsets of new subscriptions are committed.
     Configure(Config),
     /// The current bounds of the data log. `probe` names the [`Event::Probe`] after which they were read.
     Log { bounds: LogBounds, probe: Option<JobId> },
     /// The result of [`Event::Read`].
     Read(Chunk),
-    /// The result of [`Event::Locate`].
-    Located { job: JobId, offset: Result<Offset, String> },
     /// The result of [`Event::Route`]. The error is shown to operators, and the machine asks again after a second.
     Routed { job: JobId, target: Result<Target, String> },
     /// The result of [`Event::Forward`].
@@ -134,7 +130,7 @@ pub enum Response {
 /// Why a request changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// No `Configure` yet, or the start offset is not known yet. Retriable.
+    /// No `Configure` has listed it yet. Retriable.
     #[error("the subscriptions of this partition are loading; retry")]
     Loading,
     #[error("the subscription does not exist on this partition")]
@@ -242,17 +238,7 @@ pub struct SubscriptionSpec {
     pub name: Name,
     /// Higher for a subscription that is created later under the same name, for example the metadata index of its creation.
     pub id: u64,
-    /// Used only if the machine has no state for it.
-    pub start: Start,
+    /// Used only if the machine has no state for it (S17).
+    pub start: Offset,
     pub settings: Settings,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
-    /// 0 for the earliest record, and for a partition that was added after the subscription.
-    Offset(Offset),
-    /// The first record with this timestamp or a later one.
-    Time(i64),
-    /// The end of the log. If state was lost, `Time(created_ms)` instead (S17).
-    Latest { created_ms: i64 },
 }

@@ -24,8 +24,6 @@ pub enum Event {
     Read(Read),
     /// Send `Request::Log` with bounds that are read now, even if they have not changed (S11).
     Probe { job: JobId },
-    /// Find the first offset with this timestamp or a later one; the high watermark if there is none.
-    Locate { job: JobId, timestamp_ms: i64 },
     /// Find the partition of `topic` that takes this partition's records (index modulo count), and allocate a new producer id.
     /// `subscription` is None for timers.
     Route { job: JobId, subscription: Option<Name>, purpose: Purpose, topic: Arc<str> },

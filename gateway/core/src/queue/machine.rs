@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use esker_types::{AllRules, Epoch, Offset, Rule, Rules, Time};
 
-use super::api::{Name, Request, Response, SubscriptionSpec};
+use super::api::{Name, Request, Response};
 use super::context::{Context, NEVER};
-use super::event::{Event, JobId};
+use super::event::Event;
 use super::record::{self, Key};
 use super::settings::Limits;
 use super::state::{State, Write};
@@ -40,20 +40,11 @@ struct Slot {
     is_stale: bool,
 }
 
-/// A subscription that waits for its start offset.
-struct Locating {
-    spec: SubscriptionSpec,
-    timestamp_ms: i64,
-    job: Option<JobId>,
-    retry_at: i64,
-}
-
 pub struct QueueMachine {
     cx: Context,
     out: Out<Response>,
     /// The timers have the empty name.
     queues: BTreeMap<Name, Slot>,
-    locating: BTreeMap<Name, Locating>,
     bytes: usize,
     is_configured: bool,
     has_replayed: bool,
@@ -98,7 +89,6 @@ impl QueueMachine {
             cx: Context::new(limits, R::holds),
             out: Out::default(),
             queues: BTreeMap::new(),
-            locating: BTreeMap::new(),
             bytes: 0,
             is_configured: false,
             has_replayed: false,
@@ -312,10 +302,7 @@ impl Machine for QueueMachine {
 
     fn deadline(&self) -> Time {
         let Some((since, base)) = self.anchor.filter(|_| self.ages_skew.is_some()) else { return Time::ZERO };
-        let retries =
-            self.locating.values().filter(|locating| locating.job.is_none()).map(|locating| locating.retry_at);
-        let wake =
-            self.queues.values().map(|slot| slot.wake).chain(retries).fold(self.cx.clock + IDLE_TICK_MS, i64::min);
+        let wake = self.queues.values().map(|slot| slot.wake).fold(self.cx.clock + IDLE_TICK_MS, i64::min);
         since + Duration::from_millis(wake.saturating_sub(base).max(0).unsigned_abs())
     }
 
@@ -325,7 +312,6 @@ impl Machine for QueueMachine {
         (self.ages_skew, self.cx.ages) = (Some(ages - self.cx.clock), Some(ages));
         let clock = self.cx.clock;
         self.pump_all(|slot| is_first || slot.wake <= clock);
-        self.locate();
         self.finish();
     }
 

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use esker_types::{Offset, Rule};
 
-use super::{Locating, Queue, QueueMachine};
+use super::{Queue, QueueMachine};
 use crate::machine::{Effect, Ticket};
-use crate::queue::api::{Config, Name, Refusal, Request, Response, Start, SubscriptionSpec};
-use crate::queue::context::{Context, NEVER};
-use crate::queue::event::{Event, JobId};
+use crate::queue::api::{Config, Name, Refusal, Request, Response, SubscriptionSpec};
+use crate::queue::context::Context;
+use crate::queue::event::JobId;
 use crate::queue::forward::Forwarder;
 use crate::queue::record;
 use crate::queue::state::State;
@@ -18,7 +18,6 @@ use crate::queue::timer::Timers;
 
 /// How long deliveries stop for a planned move, in case it is called off.
 const DRAIN_MS: i64 = 5_000;
-const LOCATE_PAUSE_MS: i64 = 500;
 
 type Outcome = Result<Response, Refusal>;
 
@@ -26,7 +25,7 @@ impl QueueMachine {
     pub(super) fn handle(&mut self, ticket: Ticket, request: Request) {
         let waits_for_commit = match &request {
             Request::Ack(_) => self.cx.holds(Rule::QueueAckAfterCommit),
-            Request::Leave { .. } | Request::Skip { .. } | Request::Redrive { .. } | Request::Reset { .. } => true,
+            Request::Leave { .. } | Request::Skip { .. } | Request::Redrive { .. } => true,
             Request::Describe { .. } | Request::Configure(_) | Request::Floor | Request::Copy | Request::Drain => true,
             Request::Events => {
                 if let Some(ticket) = self.listener.replace(ticket) {
@@ -68,11 +67,6 @@ impl QueueMachine {
             Request::Ack(ack) => self.with(&ack.subscription, |cx, queue| queue.ack(cx, &ack)),
             Request::Skip { subscription, span } => self.with(&subscription, |cx, queue| queue.skip(cx, span)),
             Request::Redrive { subscription, spans } => self.with(&subscription, |cx, queue| queue.redrive(cx, spans)),
-            Request::Reset { offset: ..0, .. } => Err(Refusal::Invalid("the offset is negative")),
-            Request::Reset { subscription, offset } => self.with(&subscription, |cx, queue| {
-                queue.reset(cx, queue.state.id, offset.min(cx.bounds.high_watermark));
-                Ok(Response::Done)
-            }),
             Request::Describe { subscription } => self.describe(subscription.as_ref()),
             Request::Floor => self.floor(),
             Request::Copy if !self.is_configured => Err(Refusal::Loading),
@@ -130,15 +124,13 @@ impl QueueMachine {
                     timers.index.on_written(cx, &mut timers.state, job, offset);
                 }
             }),
-            Request::Located { job, offset } => self.on_located(job, offset),
             _ => {}
         }
     }
 
     fn subscription(&mut self, name: &str) -> Result<(&mut Context, &mut Subscription), Refusal> {
-        let is_loading = !self.is_configured || self.locating.contains_key(name);
         match self.queues.get_mut(name).map(|slot| &mut slot.queue) {
-            _ if is_loading => Err(Refusal::Loading),
+            _ if !self.is_configured => Err(Refusal::Loading),
             Some(Queue::Subscription(subscription)) => Ok((&mut self.cx, subscription.as_mut())),
             Some(Queue::Unconfigured(_)) => Err(Refusal::Loading),
             Some(Queue::Timers(_)) | None => Err(Refusal::UnknownSubscription),
@@ -179,7 +171,7 @@ impl QueueMachine {
     }
 
     fn floor(&mut self) -> Outcome {
-        if !self.is_configured || !self.locating.is_empty() {
+        if !self.is_configured {
             return Err(Refusal::Loading);
         }
         self.write_changes();
@@ -194,7 +186,6 @@ impl QueueMachine {
     fn configure(&mut self, config: Config) {
         (self.cx.topic, self.cx.partition) = (config.topic, config.partition);
         let listed: BTreeSet<&Name> = config.subscriptions.iter().map(|spec| &spec.name).collect();
-        self.locating.retain(|name, _| listed.contains(name));
         let deleted = self.queues.iter().filter(|(name, slot)| match name.is_empty() {
             true => config.timers.is_none(),
             false => !listed.contains(name) && slot.queue.state().id <= config.as_of,
@@ -219,9 +210,8 @@ impl QueueMachine {
             self.insert("".into(), Queue::Timers(timers));
         }
         self.pump_all(|_| true);
-        self.locate();
         // The snapshot trims the log past the loss. It must wait until every subscription has state again.
-        self.needs_snapshot = self.has_lost && !self.is_configured && self.locating.is_empty();
+        self.needs_snapshot = self.has_lost && !self.is_configured;
         self.is_configured = true;
     }
 
@@ -243,67 +233,20 @@ impl QueueMachine {
                 };
                 self.insert(spec.name, Queue::Subscription(subscription));
             }
-            _ => match spec.start {
-                Start::Offset(_) | Start::Time(_) if self.has_lost && !self.cx.holds(Rule::QueueLossRestarts) => {
-                    self.create(spec, self.cx.bounds.high_watermark);
-                }
-                Start::Offset(offset) => self.create(spec, offset),
-                // What was lost can only be the state of a subscription that existed when this machine started.
-                Start::Latest { .. }
-                    if !self.has_lost || (self.is_configured && !self.locating.contains_key(&spec.name)) =>
-                {
-                    self.create(spec, self.cx.bounds.high_watermark);
-                }
-                Start::Time(timestamp_ms) | Start::Latest { created_ms: timestamp_ms } => {
-                    let job = self
-                        .locating
-                        .get(&spec.name)
-                        .filter(|known| known.spec.id == spec.id)
-                        .and_then(|known| known.job);
-                    self.locating.insert(spec.name.clone(), Locating { spec, timestamp_ms, job, retry_at: 0 });
-                }
-            },
+            _ => self.create(spec),
         }
     }
 
-    /// Gives a subscription new state. Consumers of an earlier one of its name stay attached.
-    fn create(&mut self, spec: SubscriptionSpec, offset: Offset) {
-        self.locating.remove(&spec.name);
-        let subscription = match self.remove(&spec.name) {
-            Some(Queue::Subscription(mut subscription)) => {
-                subscription.configure(spec.settings);
-                subscription.reset(&mut self.cx, spec.id, offset.max(0));
-                subscription
-            }
-            _ => {
-                let state = State::new(spec.id, offset.max(0), self.cx.clock);
-                Box::new(Subscription::new(&self.cx, spec.name.clone(), state, spec.settings))
-            }
-        };
+    /// Gives a subscription new state. After a reset, its consumers must attach again.
+    fn create(&mut self, spec: SubscriptionSpec) {
+        let skips = self.has_lost && !self.cx.holds(Rule::QueueLossRestarts);
+        let start = if skips { self.cx.bounds.high_watermark } else { spec.start.max(0) };
+        let state = State::new(spec.id, start, self.cx.clock);
+        let mut subscription = Box::new(Subscription::new(&self.cx, spec.name.clone(), state, spec.settings));
+        if let Some(Queue::Subscription(old)) = self.remove(&spec.name) {
+            subscription.counters = old.counters;
+        }
         self.insert(spec.name, Queue::Subscription(subscription));
-    }
-
-    pub(super) fn locate(&mut self) {
-        for (name, locating) in &mut self.locating {
-            if locating.job.is_none() && locating.retry_at <= self.cx.clock {
-                let job = self.cx.job(name);
-                (locating.job, locating.retry_at) = (Some(job), NEVER);
-                self.cx.events.push(Event::Locate { job, timestamp_ms: locating.timestamp_ms });
-            }
-        }
-    }
-
-    fn on_located(&mut self, job: JobId, offset: Result<Offset, String>) {
-        let Some(name) = self.cx.jobs.remove(&job) else { return };
-        let Some(locating) = self.locating.get_mut(&name).filter(|locating| locating.job == Some(job)) else { return };
-        match offset {
-            Ok(offset) => {
-                let spec = locating.spec.clone();
-                self.create(spec, offset);
-                self.pump(&name);
-            }
-            Err(_) => (locating.job, locating.retry_at) = (None, self.cx.clock + LOCATE_PAUSE_MS),
-        }
     }
 }
 

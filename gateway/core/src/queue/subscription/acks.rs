@@ -149,7 +149,7 @@ impl Subscription {
         spans
     }
 
-    pub(super) fn report_revoked(&self, cx: &mut Context, entry: &Entry) {
+    fn report_revoked(&self, cx: &mut Context, entry: &Entry) {
         if let Some(lease) = entry.lease()
             && let Some(session) = self.consumers.all.get(&lease.holder).and_then(|consumer| consumer.session)
         {

@@ -66,17 +66,6 @@ impl Subscription {
         Ok(Response::Redriven { records, gone })
     }
 
-    /// Replaces the state. The consumers stay attached and lose their leases.
-    pub fn reset(&mut self, cx: &mut Context, id: u64, offset: Offset) {
-        for entry in self.state.unacked.iter() {
-            self.report_revoked(cx, entry);
-        }
-        let state = State { changes: self.state.changes, ..State::new(id, offset, cx.clock) };
-        let new = Self::new(cx, self.name.clone(), state, self.settings.clone());
-        let old = std::mem::replace(self, new);
-        (self.consumers, self.counters) = (old.consumers, old.counters);
-    }
-
     /// The lowest offset that retention must keep for it.
     pub fn floor(&self, cx: &Context) -> Offset {
         let is_abandoned = cx.ages.is_some_and(|ages| ages > self.state.consumed_ms.saturating_add(ABANDONED_MS));

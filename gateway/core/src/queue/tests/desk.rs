@@ -48,7 +48,7 @@ pub fn ranges(delivery: &Delivery) -> Vec<(Offset, Offset, u16)> {
 
 impl Desk {
     pub fn subscription(settings: Settings) -> Self {
-        let spec = SubscriptionSpec { name: NAME.into(), id: 5, start: Start::Offset(0), settings };
+        let spec = SubscriptionSpec { name: NAME.into(), id: 5, start: 0, settings };
         Self::new(Config { subscriptions: vec![spec], ..Config::default() }, Limits::default())
     }
 
@@ -151,13 +151,6 @@ impl Desk {
                 Request::Read(scan.finish(None))
             }
             Event::Probe { job } => Request::Log { bounds: self.bounds, probe: Some(job) },
-            Event::Locate { job, timestamp_ms } => {
-                let batch = self.log.iter().find(|batch| batch.header().max_ts >= timestamp_ms);
-                Request::Located {
-                    job,
-                    offset: Ok(batch.map_or(self.bounds.high_watermark, |batch| batch.header().base_offset)),
-                }
-            }
             Event::Route { job, .. } => Request::Routed { job, target: self.target.clone() },
             Event::Forward { job, purpose, batch, .. } => {
                 assert!(batch.bytes().len() <= self.target.as_ref().unwrap().batch_bytes_max);

@@ -3,7 +3,6 @@ use std::time::Duration;
 use esker_types::Offset;
 
 use super::desk::{Desk, NAME, WALL, header, headers, ranges};
-use crate::machine::Machine;
 use crate::queue::*;
 
 const NACK: Verdict = Verdict::Nack { delay: None };
@@ -223,12 +222,8 @@ fn a_stuck_key_is_one_entry_and_says_what_it_waits_for() {
 
 #[test]
 fn limits_hold_back_new_records_and_forget_nothing() {
-    let spec = SubscriptionSpec {
-        name: NAME.into(),
-        id: 1,
-        start: Start::Offset(0),
-        settings: Settings { in_flight_max: 4, ..native() },
-    };
+    let spec =
+        SubscriptionSpec { name: NAME.into(), id: 1, start: 0, settings: Settings { in_flight_max: 4, ..native() } };
     let limits = Limits { waiting: 3, consumers: 1, redriven: 5, ..Limits::default() };
     let mut desk = Desk::new(Config { subscriptions: vec![spec], ..Config::default() }, limits);
     desk.produce_plain(20);
@@ -246,7 +241,7 @@ fn limits_hold_back_new_records_and_forget_nothing() {
 
 #[test]
 fn at_the_size_limit_of_a_partition_new_records_wait_until_another_subscription_shrinks() {
-    let spec = |name: &str| SubscriptionSpec { name: name.into(), id: 1, start: Start::Offset(0), settings: native() };
+    let spec = |name: &str| SubscriptionSpec { name: name.into(), id: 1, start: 0, settings: native() };
     let config = Config { subscriptions: vec![spec(NAME), spec("other")], ..Config::default() };
     let mut desk = Desk::new(config, Limits { state_bytes: 190, ..Limits::default() });
     desk.produce_plain(10);
@@ -281,7 +276,9 @@ fn redrive_skip_and_reset_are_durable() {
     }
     all.sort_unstable();
     assert_eq!(all, [(2, 2, 1), (5, 5, 1), (8, 9, 1)]);
-    desk.send(Request::Reset { subscription: NAME.into(), offset: 4 });
+    (desk.config.as_of, desk.config.subscriptions[0].id, desk.config.subscriptions[0].start) = (6, 6, 4);
+    desk.configure();
+    desk.config.subscriptions[0].start = 0;
     desk.reload();
     assert_eq!(ranges(&desk.acquire("a", 10, true).unwrap()), [(4, 9, 1)]);
 }
@@ -325,19 +322,16 @@ fn only_a_native_subscription_in_use_holds_back_retention() {
 }
 
 #[test]
-fn a_subscription_from_the_latest_offset_restarts_at_its_creation_after_a_loss() {
-    let mut desk = Desk::new(Config::default(), Limits::default());
+fn a_reset_detaches_the_consumers() {
+    let mut desk = Desk::subscription(Settings { mode: Mode::Exclusive, ..native() });
     desk.produce_plain(3);
-    desk.sleep(10);
-    let start = Start::Latest { created_ms: desk.wall() };
-    desk.config.subscriptions.push(SubscriptionSpec { name: NAME.into(), id: 1, start, settings: native() });
+    desk.join("a", 1, 10);
+    assert_eq!(desk.pushed(), [pushed("a", 0, 2, 1)]);
+    (desk.config.as_of, desk.config.subscriptions[0].id) = (6, 6);
     desk.configure();
-    desk.produce_plain(3);
-    assert_eq!(desk.status().start, 3);
-    let mut machine = QueueMachine::new(Limits::default());
-    machine.on_loss();
-    desk.start(machine);
-    assert_eq!(desk.status().start, 3);
+    assert_eq!(desk.pushed(), []);
+    assert!(matches!(desk.join("b", 1, 10), Response::Done));
+    assert_eq!(desk.pushed(), [pushed("b", 0, 2, 1)]);
 }
 
 #[test]
