@@ -74,10 +74,14 @@ def send_paced(bootstrap: str, connections: int, partitions: int, rate: int, sec
 
     def send(count: int) -> None:
         began = time.monotonic()
+        waiting: dict[int, Producer] = {}
         for number in range(count):
-            producer = producers[number % connections]
+            producer = waiting[number % connections] = producers[number % connections]
             producer.produce(TOPIC, VALUE, partition=number % partitions, on_delivery=acked)
-            producer.poll(0)
+            # A record's latency ends when its producer is polled.
+            for producer in waiting.values():
+                producer.poll(0)
+            waiting = {index: producer for index, producer in waiting.items() if len(producer)}
             time.sleep(max(0, began + number / rate - time.monotonic()))
         assert not any(producer.flush(PATIENCE) for producer in producers)
 
