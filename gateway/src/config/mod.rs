@@ -62,7 +62,7 @@ pub struct Config {
     /// Number of shard tasks; each partition belongs to one. 0: one per core.
     pub shards: u32,
     /// Memory for the newest records of all partitions. It should cover the usual lag of live consumers. If not set:
-    /// 1/16 of the machine's or container's memory, from 32MiB to 256MiB.
+    /// 1/16 of the machine's or container's memory, from 32MiB to 4GiB.
     #[schemars(extend("rank" = "operator"))]
     pub tail_cache: ByteCount,
     /// Limits and timeouts for produce requests.

@@ -36,7 +36,7 @@ pub fn default_ssd_dir(config: &mut Config, settings: &mut [SettingInfo], dir: &
 /// With 4 GiB of memory these are the static defaults. Together they take about a fifth of it.
 fn size_memory(config: &mut Config, settings: &mut [SettingInfo], memory: u64) {
     let part = |divisor: u64, min_mib: u64, max_mib: u64| (memory / divisor / MIB).clamp(min_mib, max_mib) * MIB;
-    set(settings, "gateway.tail-cache", &mut config.tail_cache, part(16, 32, 256));
+    set(settings, "gateway.tail-cache", &mut config.tail_cache, part(16, 32, 4_096));
     let cache = &mut config.objects.cache;
     set(settings, "gateway.objects.cache.index-memory", &mut cache.index_memory, part(128, 8, 256));
     set(settings, "gateway.objects.cache.tail.memory", &mut cache.tail.memory, part(32, 8, 1_024));
@@ -164,6 +164,7 @@ mod tests {
             size_memory(&mut config, &mut settings, memory);
             assert_eq!(config.validate(), Ok(()), "{memory} bytes");
         }
+        assert_eq!(config.tail_cache.0, 4 * GIB);
 
         let (mut config, mut settings) = configured(&["objects.cache.scan.memory=64MiB"]);
         size_memory(&mut config, &mut settings, GIB);
