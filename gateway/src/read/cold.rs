@@ -1,3 +1,4 @@
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -37,6 +38,8 @@ struct Cursor {
     /// Offset that `next` begins at or before.
     offset: Offset,
     ahead: Option<Ahead>,
+    /// The last read was short, because the entries lie far apart in a journal file that is not sorted yet.
+    is_scattered: bool,
 }
 
 /// The next read from bookies. Dropping it cancels the read.
@@ -146,6 +149,8 @@ impl ColdReader {
         offset: Offset,
     ) -> Result<Option<Vec<CachedEntry>>, ReadError> {
         cursor.next += entries.len() as u64;
+        let bytes: usize = entries.iter().map(Bytes::len).sum();
+        cursor.is_scattered = bytes < self.range(&cursor).bytes_max as usize / 2;
         let place = &cursor.place;
         let found = readable(entries, offset, place.end_offset, place.stored != place.segment)?;
         if let Some(last) = found.last() {
@@ -226,7 +231,7 @@ impl ColdReader {
                 None => return Err(ErrorInfo::new(ErrorCode::Internal, "an entry came back empty")),
             }
         }
-        Ok(Cursor { place, next: low, offset, ahead: None })
+        Ok(Cursor { place, next: low, offset, ahead: None, is_scattered: false })
     }
 
     async fn fetch(&self, cursor: &mut Cursor) -> Result<Vec<Bytes>, ReadError> {
@@ -259,10 +264,14 @@ impl ColdReader {
         }
     }
 
-    /// Copies in an order that differs by partition, so that readers spread over bookies.
+    /// Replicas in an order that differs by partition, so that readers spread over bookies. Scattered entries are read along with
+    /// those of other partitions, so a topic's partitions then prefer the same bookie: otherwise every bookie reads its whole journal.
     fn copies(&self, cursor: &Cursor) -> Vec<esker_types::Member> {
         let mut copies = cursor.place.copies.clone();
-        if !copies.is_empty() {
+        if cursor.is_scattered {
+            let hasher = BuildHasherDefault::<DefaultHasher>::default();
+            copies.sort_by_cached_key(|copy| hasher.hash_one((self.handle.topic, copy.bookie)));
+        } else if !copies.is_empty() {
             let by = (self.handle.id.0 % copies.len() as u64) as usize;
             copies.rotate_left(by);
         }
