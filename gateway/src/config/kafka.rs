@@ -65,6 +65,9 @@ pub struct KafkaConfig {
     pub idle_timeout: Interval,
     /// Maximum record bytes in one fetch response, whatever the client requests (Kafka's `fetch.max.bytes`).
     pub fetch_bytes_max: ByteCount,
+    /// Approximate size of fetch responses to a consumer that is catching up. Its partitions share it equally, and each gets at least
+    /// 64 KiB or one batch. Raise it for consumers with a round-trip time of more than about 50 ms.
+    pub fetch_bytes_target: ByteCount,
     /// Maximum record bytes in all unsent fetch responses. Near the limit, responses shrink, down to one batch.
     pub fetch_total: ByteCount,
     /// Upper limit for a consumer's `fetch.max.wait.ms`.
@@ -101,6 +104,7 @@ impl Default for KafkaConfig {
             write_timeout: Interval::secs(30),
             idle_timeout: Interval::secs(600),
             fetch_bytes_max: ByteCount::mib(55),
+            fetch_bytes_target: ByteCount::mib(8),
             fetch_total: ByteCount::mib(256),
             fetch_wait_max: Interval::secs(30),
             fetch_sessions_total: ByteCount::mib(128),

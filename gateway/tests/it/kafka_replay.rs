@@ -127,6 +127,28 @@ async fn a_replay_does_not_crowd_a_live_partition_out_of_the_response() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_partitions_of_a_lagging_consumer_share_a_response_and_each_gets_a_batch() {
+    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
+    let change = |config: &mut Config| {
+        (config.tail_cache, config.kafka.fetch_bytes_target) = (ByteCount::mib(16), ByteCount::kib(300));
+    };
+    let mut kafka = start(&mut world, change).await;
+    kafka.create("t", 3, &[]).await;
+    for _ in 0..4 {
+        produce(&mut kafka, "t", 0..2, 40 << 10).await;
+        produce(&mut kafka, "t", 2..3, 150 << 10).await;
+    }
+    let mut batches = async |partition_max_bytes| -> Vec<usize> {
+        let response = kafka.fetch(11, fetch_of("t", &[(0, 0), (1, 0), (2, 0)], partition_max_bytes)).await;
+        let count = |partition: &fetch::Partition| split(partition.records.0.concat().into(), true).count();
+        response.responses[0].partitions.iter().map(count).collect()
+    };
+    assert_eq!(batches(1 << 20).await, [4, 4, 4], "a consumer without a backlog gets all that it requests");
+    assert_eq!(batches(130 << 10).await, [3, 3, 0], "the client's limits hold");
+    assert_eq!(batches(1 << 20).await, [2, 2, 1], "100 KiB each, or one larger batch");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn loads_stay_within_the_budget_and_a_stalled_consumer_blocks_no_other() {
     let (world, mut first) = cold_and_live(24, |config| {
         let scan = &mut config.objects.cache.scan;

@@ -27,7 +27,7 @@ use super::offsets_topic;
 use super::partitions;
 use super::session::{Call, Session};
 use crate::coordinators::transactions::Transactions;
-use crate::read::{Ready, Replays, Source, aborted_in, cut, gap_before, outside};
+use crate::read::{Cut, Ready, Replays, Source, aborted_in, cut, gap_before, outside};
 use crate::security::auth::Resource;
 use crate::storage::partition::{Handle, News};
 use crate::telemetry::usage::{Amount, Door, Tier};
@@ -36,6 +36,8 @@ use crate::telemetry::usage::{Amount, Door, Tier};
 const COMMITTED: i8 = 1;
 /// Least share of the room for fetches that is asked for; without even that, an answer holds one batch.
 const SHARE_MIN: usize = 64 << 10;
+/// The smallest part of `kafka.fetch-bytes-target` that a partition gets.
+const PORTION_MIN: usize = 64 << 10;
 
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION: i16 = 13;
@@ -46,12 +48,20 @@ pub struct Fetcher {
     /// The partitions for which the client was sent to a gateway in its zone.
     sent: near::Sent,
     sessions: FetchSessions,
+    /// The number of partitions that had more records than the last response held.
+    backlogged: usize,
 }
 
 impl Fetcher {
     pub fn new(session: &Session) -> Self {
         let replays = Replays::new(session.door.scheduler.clone(), session.number);
-        Self { replays, sent: near::Sent::default(), sessions: FetchSessions::default() }
+        Self { replays, sent: near::Sent::default(), sessions: FetchSessions::default(), backlogged: 0 }
+    }
+
+    /// The bytes for each partition. A consumer that catches up gets a little of every partition in responses of moderate size,
+    /// instead of a few partitions in responses of 50 MiB, for which clients allocate new memory each time.
+    fn portion(&self, target: usize) -> usize {
+        target.checked_div(self.backlogged).map_or(usize::MAX, |bytes| bytes.max(PORTION_MIN))
     }
 }
 
@@ -92,9 +102,11 @@ struct Budget {
     left: usize,
     /// The part of `left` that records from bookies and the bucket may take.
     replay_left: usize,
+    /// A further limit for each partition, which its first batch may exceed.
+    portion: usize,
     taken: usize,
-    /// More can be read now than was taken: of a partition's limit, or because one read gives only so much.
-    more: bool,
+    /// The number of partitions that have more records than were taken.
+    backlogged: usize,
     /// The records of a partition are not in memory yet.
     loading: bool,
     /// The client is too far over its quota to get any records.
@@ -138,8 +150,8 @@ async fn gather(
         let mut room = take_room(session, wanted);
         let left = room.as_ref().map_or(0, Counted::bytes);
         let replay_left = left - wanted_live(&asked, &fetcher.replays).min(left / 2);
-        let mut budget =
-            Budget { left, replay_left, taken: 0, more: false, loading: false, throttled: quota.is_none() };
+        let (portion, throttled) = (fetcher.portion(config.fetch_bytes_target.as_usize()), quota.is_none());
+        let mut budget = Budget { left, replay_left, portion, taken: 0, backlogged: 0, loading: false, throttled };
         let mut taken = Vec::with_capacity(asked.len());
         for partition in &mut asked {
             taken.push(take(session, fetcher, (rack, committed), partition, &mut budget).await);
@@ -147,12 +159,13 @@ async fn gather(
         let urgent = taken.iter().any(|taken| taken.error.is_some() || taken.elsewhere.is_some());
         let awaits_load = budget.loading && budget.taken == 0;
         // Records that exist but are not in this response count towards `min_bytes`: the next fetch gets them.
-        let enough = (budget.taken >= bytes_min && !awaits_load) || (budget.taken > 0 && budget.more);
+        let enough = (budget.taken >= bytes_min && !awaits_load) || (budget.taken > 0 && budget.backlogged > 0);
         let until = if awaits_load { loads_until } else { until };
         if enough || urgent || budget.throttled || Instant::now() >= until || asked.is_empty() {
             if let Some(room) = &mut room {
                 room.shrink(budget.taken);
             }
+            fetcher.backlogged = budget.backlogged;
             let replayed = asked.iter().zip(&taken).filter_map(|(asked, taken)| asked.partition.zip(taken.replayed_to));
             replayed.for_each(|(partition, offset)| fetcher.replays.advance(partition, offset));
             fetcher.replays.schedule(bytes_max);
@@ -375,8 +388,8 @@ async fn read(
         return Ok(Taken::default());
     }
     // Also if the response is full: the load then runs while the client processes this one.
-    let Some(ready) = replays.lookup(handle, (news, committed), offset, limit)? else {
-        (budget.loading, budget.more) = (true, true);
+    let Some(ready) = replays.lookup(handle, (news, committed), offset, limit.min(budget.portion))? else {
+        (budget.loading, budget.backlogged) = (true, budget.backlogged + 1);
         return Ok(Taken::default());
     };
     let Ready { mut start, end: ready_end, mut entries, aborted, source } = ready;
@@ -389,7 +402,8 @@ async fn read(
     }
     let is_replay = source != Source::Tail;
     let limit = if is_replay { limit.min(budget.replay_left) } else { limit };
-    let cut = cut(&entries, start..end.min(ready_end), limit, at_least_one)?;
+    let portion = cut(&entries, start..end.min(ready_end), limit.min(budget.portion), true)?;
+    let cut = if portion.len <= limit || at_least_one { portion } else { Cut { next: start, ..Cut::default() } };
     let cut = if *holds_offsets { offsets_topic::translate(cut, limit, at_least_one)? } else { cut };
     let replayed_to = (cut.len > 0 && aborted.is_some()).then_some(cut.next);
     let aborted = match aborted {
@@ -400,7 +414,7 @@ async fn read(
         None => aborted_in(&gateway.read, handle, &entries, (start, cut.next)).await?,
     };
     // Nothing comes after what is closed: whoever waits for more here has to hear that it is elsewhere.
-    budget.more |= handle.closed_only || (!entries.is_empty() && cut.next < end);
+    budget.backlogged += usize::from(handle.closed_only || (!entries.is_empty() && cut.next < end));
     budget.taken += cut.len;
     budget.left = budget.left.saturating_sub(cut.len);
     if is_replay {
