@@ -20,8 +20,6 @@ pub struct Caller<'a> {
     pub transactions: &'a Transactions,
     pub queues: &'a Queues,
     pub principal: &'a Principal,
-    /// Number of the caller's connection: later ones have higher numbers.
-    pub connection: u64,
 }
 
 /// The caller lacks a permission.

@@ -117,6 +117,21 @@ async fn whoever_takes_the_id_over_shuts_out_the_one_before() {
     comes_to(&client, 0, &["new"]).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_returns_to_a_client_whose_connection_is_older() {
+    let (world, older) = start().await;
+    let newer = world.client(&["gateway-1"]).await;
+    let mut fenced = teller(&newer).await;
+    let transaction = fenced.begin().await.expect("open");
+    transaction.send(TOPIC, Some(0), Record::value("fenced")).await.expect("sent").await.expect("stored");
+
+    let mut current = teller(&older).await;
+    let rejected = within(transaction.commit()).await;
+    assert!(matches!(rejected, Err(TransactionError::Fenced(_))), "{rejected:?}");
+    within(write_both(&mut current, "current")).await.expect("a rejected request fences nobody");
+    comes_to(&older, 0, &["current"]).await;
+}
+
 /// Owners and coordinators die under way: what was committed is there once, in both partitions, and nothing else.
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_outlive_gateways() {

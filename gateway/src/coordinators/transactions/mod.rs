@@ -45,7 +45,7 @@ struct Shared {
     hosts: Hosts<TransactionGuest>,
     tasks: TaskTracker,
     cancel: CancellationToken,
-    /// Connections of clients, of both doors.
+    /// The next [`Transactions::number`].
     connections: AtomicU64,
     /// Commits wait until then.
     held_until: watch::Sender<Instant>,
@@ -89,7 +89,8 @@ impl Transactions {
         Self::are_served(&self.shared.gateway)
     }
 
-    /// A number for a client's connection: later ones have higher numbers.
+    /// Numbers Kafka connections and native calls in order of arrival. A coordinator rejects a request whose number is below that
+    /// of an earlier one for its id. Native calls are numbered one by one, because unrelated producers share a connection.
     pub fn number(&self) -> u64 {
         self.shared.connections.fetch_add(1, Ordering::Relaxed)
     }

@@ -97,7 +97,6 @@ impl Session {
             transactions: &door.transactions,
             queues: &door.queues,
             principal: &self.principal,
-            connection: self.number,
         }
     }
 

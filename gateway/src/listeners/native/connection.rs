@@ -55,8 +55,6 @@ pub struct Client {
     pub quota: Allowance,
     /// What passes for it.
     pub counters: Arc<Counters>,
-    /// Later ones have higher numbers.
-    pub number: u64,
     pub ingress: Ingress,
     pub lane: Lane,
 }
@@ -69,7 +67,6 @@ impl Client {
             transactions: &self.transactions,
             queues: &self.queues,
             principal: &self.principal,
-            connection: self.number,
         }
     }
 }

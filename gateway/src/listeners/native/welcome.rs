@@ -79,7 +79,6 @@ pub async fn welcome(door: &Door, connection: &quinn::Connection, lane: Lane) ->
         principal,
         quota,
         counters,
-        number: door.transactions.number(),
         ingress,
         lane,
     };

@@ -14,6 +14,7 @@ use crate::admin::{Caller, groups};
 
 pub async fn init(caller: Caller<'_>, request: InitTransactions) -> Result<InitializedProducer, ErrorInfo> {
     check_transactional(caller, &request.transactional_id)?;
+    let connection = caller.transactions.number();
     let coordinator = caller.transactions.coordinator_of(&request.transactional_id).await;
     coordinator.map_err(|code| told(&request.transactional_id, code))?;
     let init = Init {
@@ -21,20 +22,21 @@ pub async fn init(caller: Caller<'_>, request: InitTransactions) -> Result<Initi
         timeout_ms: i32::try_from(request.timeout_ms).unwrap_or(i32::MAX),
         had: None,
         fresh: fresh(caller).await?,
-        connection: caller.connection,
+        connection,
     };
     ask(caller, Request::Init(init)).await
 }
 
 pub async fn end(caller: Caller<'_>, request: EndTransaction) -> Result<InitializedProducer, ErrorInfo> {
     check_transactional(caller, &request.transactional_id)?;
+    let connection = caller.transactions.number();
     let end = End {
         identity: identity(request.producer_id, request.epoch)?,
         id: request.transactional_id,
         commit: request.commit,
         raises: true,
         fresh: fresh(caller).await?,
-        connection: caller.connection,
+        connection,
     };
     let id = end.id.clone();
     // A coordinator that goes may have heeded the request: who asks again must know that.
@@ -78,8 +80,11 @@ async fn ask(caller: Caller<'_>, request: Request) -> Result<InitializedProducer
             Err(caller.transactions.elsewhere(&id, ErrorCode::NotOwner))
         }
         Response::Identity(Err(code)) => Err(told(&id, code)),
-        // Somebody else has spoken for the id over a newer connection.
-        Response::Late => Err(told(&id, ErrorCode::ProducerFenced)),
+        // A later request overtook this one. That fences nobody: only the epoch does.
+        Response::Late => Err(ErrorInfo::new(
+            ErrorCode::ConcurrentTransactions,
+            format!("transactional id {id:?}: a concurrent request was served first: try again"),
+        )),
         _ => Err(unexpected()),
     }
 }
