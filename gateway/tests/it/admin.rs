@@ -72,10 +72,7 @@ async fn groups_and_transactions_need_no_acl_on_internal_topics() {
             .iter()
             .flat_map(|name| [allow("red.app", READ, GROUP, name), allow("red.app", WRITE, TRANSACTIONAL_ID, name)]),
     );
-    let revision = root.create_acls(acls).await.expect("created").revision;
-    for name in ["gateway-1", "gateway-2"] {
-        within(world.gateways[name].view.reached(revision)).await;
-    }
+    root.create_acls(acls).await.expect("created");
 
     let app = log_in(&world, "red.app").await;
     assert_eq!(app.admin().list_groups().await.expect("listed"), []);

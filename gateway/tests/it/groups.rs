@@ -70,7 +70,7 @@ async fn a_topic_made_anew_has_no_offsets_from_its_first_moment_on() {
         internal: false,
         validate_only: false,
     };
-    world.store.apply(vec![Command::CreateTopic(create(1))]);
+    world.apply(vec![Command::CreateTopic(create(1))]).await;
     for life in 1..20 {
         within(admin.reset_offsets("g", vec![at("topic", 0, life.into())])).await.expect("set");
         assert_eq!(offsets(&admin, "g").await, [("topic".to_owned(), 0, life.into())]);

@@ -244,7 +244,7 @@ async fn lag_leaves_out_lost_ranges() {
     let log = Log::aged(&[&[1, 2], &[3, 4, 5], &[6], &[7]]).await;
     let record = log.record();
     let loss = DataLoss { partition: record.id, epoch: record.epoch, from: 2, to: 5 };
-    log.world.store.apply(vec![loss.into()]).single().expect("declared lost");
+    log.world.apply(vec![loss.into()]).await.single().expect("declared lost");
     for (group, offset) in [("a", 1), ("b", 3), ("c", 7)] {
         log.commit(group, offset).await;
     }

@@ -27,6 +27,7 @@ pub fn address(world: &World, gateway: &str) -> SocketAddr {
 
 impl Kafka {
     pub async fn connect(world: &World, gateway: &str) -> Self {
+        world.views_are_current().await;
         Self::to(address(world, gateway)).await
     }
 

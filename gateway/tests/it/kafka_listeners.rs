@@ -198,7 +198,7 @@ async fn who_logs_in_again_in_time_stays() {
     world.start_gateway_with("gateway-1", change).await;
     for name in ["ann", "bob"] {
         let user = AlterUser { decoy: Secret(vec![7; 16]), ..user(name, name) };
-        world.store.apply(vec![user.into()]).single().expect("a user");
+        world.apply(vec![user.into()]).await.single().expect("a user");
     }
     // A connection that authenticates again outlives its first session. If this process stalls for a whole session, it starts over.
     let outlives = async {
@@ -255,7 +255,7 @@ async fn tokens_of_an_identity_provider_are_logins() {
         (config.tokens.issuer, config.tokens.audience) = ("https://id.example.com".to_owned(), "esker".to_owned());
     };
     world.start_gateway_with("gateway-1", change).await;
-    world.store.apply(vec![user("bob", "a password").into()]).single().expect("a user");
+    world.apply(vec![user("bob", "a password").into()]).await.single().expect("a user");
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("a clock").as_secs();
     let claims = |name: &str, issuer: &str, audience: &str, exp: u64| {
         format!(r#"{{"sub":"{name}","iss":"{issuer}","aud":["x","{audience}"],"exp":{exp}}}"#)

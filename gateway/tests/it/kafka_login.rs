@@ -10,7 +10,7 @@ use esker_wire::scram::{Client, Digest};
 use tokio::io::AsyncReadExt;
 
 use crate::kafka_client::{Kafka, address};
-use crate::world::{World, within};
+use crate::world::World;
 
 /// What the user proves a password with, and what else is to change.
 pub fn user(name: &str, password: &str) -> AlterUser {
@@ -97,7 +97,7 @@ pub async fn is_closed(kafka: &mut Kafka) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_proves_a_password_is_in_and_nobody_else() {
     let world = world().await;
-    world.store.apply(vec![user("ann", "a secret").into()]).single().expect("a user");
+    world.apply(vec![user("ann", "a secret").into()]).await.single().expect("a user");
     for digest in Digest::ALL {
         let mut kafka = Kafka::connect(&world, "gateway-1").await;
         // Clients ask what there is before they log in.
@@ -143,7 +143,7 @@ fn versions() -> Request {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_of_old_log_in_too() {
     let world = world().await;
-    world.store.apply(vec![user("ann", "a secret").into()]).single().expect("a user");
+    world.apply(vec![user("ann", "a secret").into()]).await.single().expect("a user");
     let mut kafka = Kafka::to(address(&world, "gateway-1")).await;
     assert_eq!(handshake(&mut kafka, 0, "SCRAM-SHA-512").await.error_code, code::NONE);
     let (client, first) = Client::new(Digest::Sha512, "ann", b"nonce");
@@ -160,7 +160,7 @@ async fn clients_of_old_log_in_too() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_learns_which_users_there_are() {
     let world = world().await;
-    world.store.apply(vec![user("ann", "a secret").into()]).single().expect("a user");
+    world.apply(vec![user("ann", "a secret").into()]).await.single().expect("a user");
     let mut seen = Vec::new();
     for name in ["bob", "bob", "eve"] {
         let mut kafka = Kafka::connect(&world, "gateway-1").await;
@@ -184,30 +184,13 @@ async fn a_user_who_is_gone_is_out() {
         AlterUser { log_out: true, ..user("ann", "new") },
     ];
     for change in out {
-        world
-            .store
-            .apply(vec![AlterUser { disabled: Some(false), ..user("ann", "old") }.into()])
-            .single()
-            .expect("a user");
-        // Its gateway must have heard of it.
-        let revision = world.store.inspect(|state| state.revision());
-        within(async {
-            while Kafka::connect(&world, "gateway-1").await.try_scram("ann", "old").await != code::NONE {
-                assert!(world.store.inspect(|state| state.revision()) >= revision);
-            }
-        })
-        .await;
+        let enabled = AlterUser { disabled: Some(false), ..user("ann", "old") };
+        world.apply(vec![enabled.into()]).await.single().expect("a user");
         let mut kafka = log_in(&world, "ann", "old").await;
-        world.store.apply(vec![AlterUser { log_out: false, ..user("ann", "old") }.into()]).single().expect("as before");
+        world.apply(vec![AlterUser { log_out: false, ..user("ann", "old") }.into()]).await.single().expect("as before");
         let answer = kafka.ask(12, Request::Metadata(metadata::Request::default())).await;
         assert!(matches!(answer, Response::Metadata(_)), "a new password ends nothing");
         world.store.apply(vec![change.into()]).single().expect("changed");
         assert!(is_closed(&mut kafka).await);
-    }
-}
-
-impl Kafka {
-    async fn try_scram(&mut self, user: &str, password: &str) -> i16 {
-        scram(self, Digest::Sha256, user, password).await
     }
 }

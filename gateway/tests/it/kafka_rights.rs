@@ -59,7 +59,7 @@ pub async fn take_back(admin: &mut Kafka, name: &str) -> usize {
 pub async fn two_users() -> (World, Kafka, Kafka) {
     let world = world().await;
     let admin = AlterUser { admin: Some(true), ..user("root", "a secret") };
-    world.store.apply(vec![admin.into(), user("ann", "hers").into()]).results.into_iter().for_each(|result| {
+    world.apply(vec![admin.into(), user("ann", "hers").into()]).await.results.into_iter().for_each(|result| {
         result.expect("a user");
     });
     let admin = log_in(&world, "root", "a secret").await;

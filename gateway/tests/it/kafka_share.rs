@@ -44,9 +44,7 @@ impl Setup {
     async fn new() -> Self {
         let mut setup = Self::start(esker_metadata_core::VERSION_MAX).await;
         let settings = vec![Setting { name: "share.record.lock.duration.ms".into(), value: Some("900000".into()) }];
-        let applied =
-            setup.world.store.apply(vec![AlterGroup { name: "g".into(), settings, validate_only: false }.into()]);
-        within(setup.world.gateways[GATEWAY].view.reached(applied.revision)).await;
+        setup.world.apply(vec![AlterGroup { name: "g".into(), settings, validate_only: false }.into()]).await;
         assert_eq!(setup.error(0, reset("g", "t", 0, 0)).await, None);
         setup
     }

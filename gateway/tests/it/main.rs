@@ -57,4 +57,5 @@ mod transactions;
 mod undelete;
 mod unreadable_objects;
 mod usage;
+mod views;
 mod world;

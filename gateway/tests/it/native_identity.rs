@@ -16,7 +16,7 @@ use crate::consumers::eventually;
 use crate::kafka_listeners::{certificate, provider, token};
 use crate::world::{World, numbered, producer, read_all, send, within};
 
-fn may_all_on(world: &World, principal: &str, topic: &str) {
+async fn may_all_on(world: &World, principal: &str, topic: &str) {
     let acl = Acl {
         resource: ResourceKind::Topic,
         pattern: Pattern::Literal,
@@ -26,7 +26,7 @@ fn may_all_on(world: &World, principal: &str, topic: &str) {
         operation: Operation::All,
         permission: Permission::Allow,
     };
-    world.store.apply(vec![CreateAcl { by: None, acl }.into()]).single().expect("a rule");
+    world.apply(vec![CreateAcl { by: None, acl }.into()]).await.single().expect("a rule");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -42,7 +42,7 @@ async fn a_native_client_is_who_its_certificate_says() {
         config.quic.principal = vec!["RULE:^CN=(.*)$/$1/L".to_owned()];
     };
     world.start_gateway_with("gateway-1", change).await;
-    may_all_on(&world, "User:ann", "orders");
+    may_all_on(&world, "User:ann", "orders").await;
     let ann = Identity::Certificate { chain: world.path("ann.pem"), key: world.path("ann.key") };
     let ann = within(Client::connect_by(world.client_config(&["gateway-1"]), ann)).await.expect("in");
     ann.admin().create_topic("orders", 1, &[]).await.expect("hers");
@@ -64,7 +64,7 @@ async fn a_native_client_shows_new_tokens_before_the_old_ones_end() {
         (config.tokens.issuer, config.tokens.audience) = ("https://id.example.com".to_owned(), "esker".to_owned());
     };
     world.start_gateway_with("gateway-1", change).await;
-    may_all_on(&world, "User:ann", "orders");
+    may_all_on(&world, "User:ann", "orders").await;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("a clock").as_secs();
     let claims = |end: u64| format!(r#"{{"sub":"ann","iss":"https://id.example.com","aud":"esker","exp":{end}}}"#);
     let (good, late) = (token(&key, &claims(now + 600)), token(&key, &claims(now - 60)));

@@ -136,12 +136,28 @@ async fn a_lease_expires_without_renewal_and_a_close_counts_no_delivery() {
     receive(&mut subscriber, "job", 1).await.ack();
 
     let configs = [("share.record.lock.duration.ms", "1000"), ("esker.retry.backoff.ms", "3000000")];
-    admin.create_subscription(TOPIC, "slow", Start::Earliest, &configs).await.expect("created");
-    let mut config = SubscriberConfig::new(TOPIC, "slow");
-    config.auto_renew = false;
-    let mut slow = within(client.subscribe_with(config)).await.expect("subscribed");
-    let late = receive(&mut slow, "job", 1).await;
-    eventually(async || admin.subscription_status(TOPIC, "slow").await.is_ok_and(|all| all[0].waiting == 1)).await;
+    let expired = async |name: &str| {
+        eventually(async || admin.subscription_status(TOPIC, name).await.is_ok_and(|all| all[0].waiting == 1)).await;
+    };
+    let mut attempt = 0;
+    let (name, _slow, late) = loop {
+        attempt += 1;
+        let name = format!("slow-{attempt}");
+        admin.create_subscription(TOPIC, &name, Start::Earliest, &configs).await.expect("created");
+        let mut config = SubscriberConfig::new(TOPIC, &name);
+        config.auto_renew = false;
+        let mut slow = within(client.subscribe_with(config)).await.expect("subscribed");
+        // On a stalled machine the lease can expire before the record is taken.
+        let taken = tokio::select! {
+            late = receive(&mut slow, "job", 1) => Some(late),
+            () = expired(&name) => None,
+        };
+        match taken {
+            Some(late) => break (name, slow, late),
+            None => assert!(attempt < 10, "the record is never delivered"),
+        }
+    };
+    expired(&name).await;
     assert_eq!(within(late.ack()).await, Err(AckError::LeaseLost));
 }
 
@@ -190,7 +206,9 @@ async fn aborted_and_filtered_records_are_not_delivered_and_new_partitions_are()
 
     admin.alter_topic(TOPIC, 2, &[], &[]).await.expect("grown");
     within(producer(&client).send(TOPIC, Some(1), tagged("us", "new")).await.expect("buffered")).await.expect("stored");
-    assert_eq!(receive(&mut subscriber, "new", 1).await.partition(), 1);
+    // Dropping it would nack it, and its redelivery could come before the error.
+    let held = receive(&mut subscriber, "new", 1).await;
+    assert_eq!(held.partition(), 1);
     admin.delete_topic(TOPIC).await.expect("deleted");
     assert_eq!(failure(&mut subscriber).await, Some(ErrorCode::TopicDeleted));
 }

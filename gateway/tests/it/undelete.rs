@@ -93,7 +93,7 @@ async fn a_transaction_that_ends_while_its_topic_is_deleted_is_whole_afterwards(
 async fn the_topic_is_purged_when_its_grace_period_ends() {
     let (world, client) = start().await;
     let settings = vec![Setting { name: UNDELETE_MS.to_owned(), value: Some("1".to_owned()) }];
-    world.store.apply(vec![AlterBroker { gateway: CLUSTER_WIDE, settings, validate_only: false }.into()]);
+    world.apply(vec![AlterBroker { gateway: CLUSTER_WIDE, settings, validate_only: false }.into()]).await;
     client.admin().delete_topic("orders").await.expect("deleted");
     within(async {
         while world.store.inspect(|state| state.deleted_partitions().len()) == 0 {

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use esker_client::{Client, ClientConfig, Producer, ProducerConfig, Record, Start, Trust};
 use esker_gateway::{Config, Deps, Server};
-use esker_metadata_client::{MemoryStore, View};
+use esker_metadata_client::{MemoryStore, Proposed, View};
 use esker_metadata_core::{Command, InitCluster, RegisterBookie, ReportBookie, plan};
 use esker_net::{Hub, Identity, NetConfig, Network};
 use esker_types::units::ByteCount;
@@ -14,6 +14,7 @@ use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
 use crate::bookie::{Bookie, Disk};
+use crate::views::Views;
 
 /// A cluster in this process: metadata in memory, bookies in memory, real gateways on real sockets, a controller that
 /// assigns what nobody owns.
@@ -22,6 +23,7 @@ pub struct World {
     pub gateways: BTreeMap<String, Running>,
     pub disks: Vec<Disk>,
     pub bookies: BTreeMap<u64, Bookie>,
+    views: Views,
     hub: Hub,
     folder: tempfile::TempDir,
     ca: Vec<u8>,
@@ -102,6 +104,7 @@ impl World {
             gateways: BTreeMap::new(),
             disks: Vec::new(),
             bookies: BTreeMap::new(),
+            views: Views::default(),
             hub: Hub::new(),
             folder,
             ca,
@@ -163,10 +166,10 @@ impl World {
         config.internal.listen = format!("inproc:{name}-{}", self.boots);
         change(&mut config);
         let mut registry = Registry::default();
-        let view = View::follow(&self.store, news.clone());
+        let (view, store) = self.views.follow(name, &self.store, &news);
         let deps = Deps {
             network: self.network(Role::Gateway, name, boot),
-            store: Arc::new(self.store.clone()),
+            store,
             view: view.clone(),
             registry: &mut registry,
             cancel: cancel.clone(),
@@ -181,6 +184,17 @@ impl World {
         .await;
         self.gateways.insert(name.to_owned(), Running { server, cancel, news, registry, view });
         &self.gateways[name].server
+    }
+
+    /// Applies commands, and waits until all gateways see them.
+    pub async fn apply(&self, commands: Vec<Command>) -> Proposed {
+        let applied = self.store.apply(commands);
+        self.views_are_current().await;
+        applied
+    }
+
+    pub async fn views_are_current(&self) {
+        within(self.views.reached(self.store.inspect(|state| state.revision()), None)).await;
     }
 
     /// The process is gone at once; metadata notices.

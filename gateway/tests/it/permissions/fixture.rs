@@ -18,7 +18,7 @@ use crate::consumers::eventually;
 use crate::hostile::Raw;
 use crate::kafka_client::{Kafka, batch, produce_of};
 use crate::kafka_share_client as share;
-use crate::world::{World, within};
+use crate::world::World;
 
 pub const GATEWAY: &str = "gateway-1";
 
@@ -116,9 +116,8 @@ impl Cluster {
             Command::from(CreateAcl { by: None, acl })
         };
         let clear = Command::from(DeleteAcls { by: None, filter: AclFilter::ALL });
-        let applied = self.world.store.apply([clear].into_iter().chain(permissions.iter().map(allow)).collect());
+        let applied = self.world.apply([clear].into_iter().chain(permissions.iter().map(allow)).collect()).await;
         assert!(applied.results.iter().all(Result::is_ok), "{:?}", applied.results);
-        within(self.world.gateways[GATEWAY].view.reached(applied.revision)).await;
     }
 
     pub async fn prepare(&mut self, setup: Setup) -> Fixture {
@@ -134,14 +133,13 @@ impl Cluster {
         match setup {
             Setup::Nothing | Setup::Topic => {}
             Setup::Deleted => {
-                let applied = self.world.store.apply(vec![TrashTopic { topic: TopicId(f.topic_id.0) }.into()]);
-                within(self.world.gateways[GATEWAY].view.reached(applied.revision)).await;
+                self.world.apply(vec![TrashTopic { topic: TopicId(f.topic_id.0) }.into()]).await;
             }
             Setup::Mirror => {
                 let source = Some(MirrorSource { cluster: "source".to_owned(), topic: None });
                 let change =
                     MirrorChange { topic: TopicId(f.topic_id.0), from: None, to: Some(MirrorState::Following), source };
-                self.world.store.apply(vec![SetMirror { changes: vec![change], validate_only: false }.into()]);
+                self.world.apply(vec![SetMirror { changes: vec![change], validate_only: false }.into()]).await;
                 let (admin, topic) = (self.world.client(&[GATEWAY]).await.admin(), f.topic());
                 eventually(async || admin.describe_mirror(&topic, 0).await.is_ok_and(|leader| leader.state != 0)).await;
             }

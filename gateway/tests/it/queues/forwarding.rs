@@ -57,10 +57,7 @@ async fn start_apart(source: &str, configs: &[(&str, &str)], target: &str) -> (W
     for ((topic, configs), gateway) in [(target, &[][..]), (source, configs)].into_iter().zip(GATEWAYS) {
         client.admin().create_topic(topic, 1, configs).await.expect("created");
         within(client.admin().move_partition(topic, 0, gateway)).await.expect("moved");
-        let revision = world.store.inspect(|state| state.revision());
-        for name in GATEWAYS {
-            within(world.gateways[name].view.reached(revision)).await;
-        }
+        world.views_are_current().await;
     }
     (world, client)
 }
@@ -163,16 +160,12 @@ async fn timers_are_forwarded_only_while_their_principal_may_write_the_target() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_loop_that_an_undelete_closes_forwards_nothing() {
-    let (world, client) = start_apart(TIMERS, &[("esker.forward.to", TOPIC)], TOPIC).await;
+    let (_world, client) = start_apart(TIMERS, &[("esker.forward.to", TOPIC)], TOPIC).await;
     write(&client, TIMERS, vec![with_header("next year", DELAY, 365 * 86_400_000_i64)]).await;
     let admin = client.admin();
     admin.delete_topic(TIMERS).await.expect("deleted");
     admin.delete_topic(TOPIC).await.expect("deleted");
     admin.undelete_topic(TIMERS, UndeleteOptions::default().rename(TOPIC)).await.expect("undeleted");
-    let revision = world.store.inspect(|state| state.revision());
-    for name in GATEWAYS {
-        within(world.gateways[name].view.reached(revision)).await;
-    }
     write(&client, TOPIC, vec![Record::value("due")]).await;
     until_stuck(&client, TOPIC, esker_metadata_core::queues::TIMERS, "forwards back to this topic").await;
     assert_eq!(native_values(&client, TOPIC).await.expect("readable"), ["next year", "due"]);

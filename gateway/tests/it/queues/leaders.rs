@@ -1,7 +1,6 @@
 //! Subscriptions while their partition changes its leader, grows or is deleted.
 
 use esker_client::{Start, UndeleteOptions};
-use esker_metadata_core::State;
 
 use super::*;
 use crate::consumers::roll;
@@ -62,10 +61,6 @@ async fn acks_survive_an_undelete_and_the_last_subscription_takes_the_state_topi
     within(subscriber.close()).await.expect("closed");
     client.admin().delete_topic(TOPIC).await.expect("deleted");
     client.admin().undelete_topic(TOPIC, UndeleteOptions::default()).await.expect("undeleted");
-    let revision = world.store.inspect(State::revision);
-    for name in GATEWAYS {
-        within(world.gateways[name].view.reached(revision)).await;
-    }
     assert_eq!(consume(&mut subscribe(&client).await, 2).await, numbered(4..6));
 
     client.admin().delete_subscription(TOPIC, NAME).await.expect("deleted");
