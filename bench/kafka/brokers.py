@@ -1,6 +1,7 @@
 """A broker in a temporary folder, on loopback: Esker's standalone, or one node of Apache Kafka for comparison."""
 
 import os
+import random
 import shutil
 import socket
 import subprocess
@@ -12,13 +13,18 @@ PATIENCE = 60  # seconds: far longer than a start takes
 
 
 def free_ports(count):
-    sockets = [socket.socket() for _ in range(count)]
-    for each in sockets:
-        each.bind(("127.0.0.1", 0))
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
+    """Below the ephemeral range, where any new socket could take a port before its server starts or while it restarts."""
+    ports = set()
+    while len(ports) < count:
+        port = random.SystemRandom().randrange(10_240, 32_768)
+        with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
+            try:
+                tcp.bind(("127.0.0.1", port))
+                udp.bind(("127.0.0.1", port))
+                ports.add(port)
+            except OSError:
+                pass
+    return list(ports)
 
 
 def wait_ready(process, http):

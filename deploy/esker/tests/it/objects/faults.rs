@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use esker_bench::cluster::ports;
 use esker_bench::wait::until;
 use esker_s3stub::{Fault, Rule, Stub};
 
@@ -179,13 +180,10 @@ async fn broken(url: &str, words: &[&str]) -> (Standalone, Vec<u8>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_is_not_there_at_the_start_is_used_when_it_comes() {
-    let address = {
-        let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        free.local_addr().expect("bound")
-    };
+    let address = format!("127.0.0.1:{}", ports::free(1).expect("a free port")[0]);
     let url = format!("s3://b/p?endpoint=http://{address}&region=us-east-1&path_style=true");
     let (broker, input) = broken(&url, &["can't reach the store", "endpoint"]).await;
-    let _stub = Stub::start_at(&address.to_string(), "b", "").await.expect("the port is free");
+    let _stub = Stub::start_at(&address, "b", "").await.expect("the port is free");
     settle(&broker, "t");
     assert!(consume(&broker, "t") == input);
 }
