@@ -9,6 +9,8 @@ use serde_json::Value;
 use crate::support::{ESKER, Standalone, ok};
 
 const READ: [&str; 5] = ["--from", "earliest", "--to-end", "--format", "json"];
+/// A restore needs no journals, which are hundreds of megabytes for each archive.
+const BUCKET: [&str; 2] = ["data/objects", "data/held.json"];
 
 fn archives() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored");
@@ -18,10 +20,17 @@ fn archives() -> Vec<PathBuf> {
     found
 }
 
-/// A folder with the archive's `data/`, and what it held.
-fn unpack(archive: &Path) -> (tempfile::TempDir, Value) {
+/// A directory with these members of the archive, and what it held.
+fn unpack(archive: &Path, members: &[&str]) -> (tempfile::TempDir, Value) {
     let folder = tempfile::tempdir().expect("temporary folder");
-    let done = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(folder.path()).status().expect("tar starts");
+    let done = Command::new("tar")
+        .arg("-xzf")
+        .arg(archive)
+        .arg("-C")
+        .arg(folder.path())
+        .args(members)
+        .status()
+        .expect("tar starts");
     assert!(done.success(), "{}: {done}", archive.display());
     let held = std::fs::read(folder.path().join("data/held.json")).expect("part of each archive");
     (folder, serde_json::from_slice(&held).expect("JSON"))
@@ -84,7 +93,7 @@ fn compare(broker: &Standalone, held: &Value) {
 #[tokio::test(flavor = "multi_thread")]
 async fn data_of_earlier_releases_opens_whole_and_takes_more() {
     for archive in archives() {
-        let (folder, held) = unpack(&archive);
+        let (folder, held) = unpack(&archive, &["data"]);
         let mut broker = Standalone::open(folder, &["--bookies", "3"]).await;
         compare(&broker, &held);
         broker.stop().await;
@@ -110,7 +119,7 @@ async fn data_of_earlier_releases_opens_whole_and_takes_more() {
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_points_of_earlier_releases_restore_every_offloaded_topic() {
     let mut restored = 0;
-    for (folder, held) in archives().iter().map(|archive| unpack(archive)) {
+    for (folder, held) in archives().iter().map(|archive| unpack(archive, &BUCKET)) {
         if held["has_recovery_point"] != true {
             continue;
         }
@@ -136,7 +145,7 @@ async fn recovery_points_of_earlier_releases_restore_every_offloaded_topic() {
 #[tokio::test(flavor = "multi_thread")]
 async fn buckets_of_earlier_releases_are_enough_to_begin_again() {
     for archive in archives() {
-        let (folder, held) = unpack(&archive);
+        let (folder, held) = unpack(&archive, &BUCKET);
         let old = folder.path().join("old");
         std::fs::rename(folder.path().join("data"), &old).expect("renamed");
         let (url, data) = (format!("file://{}/objects", old.display()), folder.path().join("data"));
