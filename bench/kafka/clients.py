@@ -284,7 +284,7 @@ class Java(Program):
             raise Skip("java is not installed")
         if not os.path.isfile(os.path.join(folder, "Ring.class")):
             raise Skip("it needs javac and Maven, which brings kafka-clients")
-        self.command = ["java", "-Xmx256m", "-cp", f"{folder}:{folder}/libs/*", "Ring"]
+        self.command = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", f"{folder}:{folder}/libs/*", "Ring"]
 
     def live(self, topic):
         command = [*self.command, "live", self.ring.bootstrap, topic]

@@ -34,7 +34,8 @@ def count(ring: Any, guarantee: str) -> None:
     lines = [" ".join(chance.choices(WORDS, k=5)) for _ in range(LINES)]
     expected = collections.Counter(word for line in lines for word in line.split())
     state = tempfile.mkdtemp(prefix="esker-streams-")
-    command = ["java", "-Xmx512m", f"-Djava.io.tmpdir={state}", "-cp", path, "WordCount", ring.bootstrap, source, target, guarantee, state]
+    command = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", f"-Djava.io.tmpdir={state}", "-cp", path,
+               "WordCount", ring.bootstrap, source, target, guarantee, state]
     with open(os.path.join(state, "log"), "wb") as log:
         counter = subprocess.Popen(command, stdout=log, stderr=log)
         try:

@@ -24,7 +24,7 @@ def checks(ring: Any, present: list[Any]) -> Iterator[tuple[str, Callable[[], No
     libraries = f"{ring.node_folder}/java/libs/*:{ring.node_folder}/java"
     copiers = {
         "librdkafka": [sys.executable, os.path.join(HERE, "transfer.py")],
-        "java": ["java", "-Xmx256m", "-cp", libraries, "Transfer"],
+        "java": ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", libraries, "Transfer"],
     }
     for name, command in copiers.items():
         if name in names:
