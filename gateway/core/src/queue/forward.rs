@@ -1,11 +1,14 @@
 //! Copies records into another topic exactly once: commit an intent, append the batch under it, ack the records (S8, S9).
 
+mod preload;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use esker_types::{Offset, Rule};
 use esker_wire::batch::{BATCH_HEADER_LEN, Batch, Record, next_sequence};
 
+use self::preload::{Preload, starting_at};
 use super::api::{MESSAGE_BYTES_MAX, Name, Span};
 use super::context::{Context, NEVER};
 use super::copies::{self, Outgoing};
@@ -13,7 +16,7 @@ use super::event::{Event, Forwarded, JobId, Purpose, Target};
 use super::scan::{Content, Detail, Piece};
 use super::state::{Intent, State, Write};
 use super::status::{Cause, Counters, Reason};
-use super::unacked::{Entry, Stage, merged};
+use super::unacked::{Entry, Stage, merged, overlaps};
 use super::window::Lane;
 
 /// A batch is closed at this size, even if the target takes more.
@@ -50,6 +53,10 @@ pub struct Forwarder {
     /// Number and interval of check-backs.
     pub checks: (u16, i64),
     pub lane: Lane,
+    /// The offsets that `lane` was read for. Its pieces lack all other records.
+    wanted: Vec<Span>,
+    /// Only timers use it.
+    pub preload: Preload,
     route: Option<Route>,
     /// The route or append in progress, and its topic.
     job: Option<(JobId, Arc<str>)>,
@@ -73,6 +80,8 @@ impl Forwarder {
             counts_attempts: false,
             checks: (0, 0),
             lane: Lane::default(),
+            wanted: Vec::new(),
+            preload: Preload::default(),
             route: None,
             job: None,
             picked: VecDeque::new(),
@@ -93,7 +102,8 @@ impl Forwarder {
     }
 
     pub fn deadline(&self, clock: i64) -> i64 {
-        self.lane.deadline(clock).min(if self.paused_until > clock { self.paused_until } else { NEVER })
+        let pause = if self.paused_until > clock { self.paused_until } else { NEVER };
+        self.lane.deadline(clock).min(self.preload.deadline(clock)).min(pause)
     }
 
     pub fn pump(&mut self, cx: &mut Context, state: &mut State, counters: &mut Counters, source: &Source<'_>) {
@@ -106,12 +116,29 @@ impl Forwarder {
 
     /// False: the first picked record is not in memory yet.
     fn read_picked(&mut self, cx: &mut Context, source: &Source<'_>) -> bool {
-        let is_read = !self.copies || self.picked.front().is_none_or(|span| self.lane.get(span.first).is_some());
+        let is_read = !self.copies || self.picked.front().is_none_or(|span| self.piece(cx, span.first).is_some());
         if !is_read && self.lane.can_read(cx) {
+            self.wanted = self.picked.iter().copied().collect();
+            if !self.preload.is_empty() {
+                let offsets = self.picked.iter().flat_map(|span| span.first..=span.last);
+                let unread = offsets.filter(|offset| self.preloaded(cx, *offset).is_none());
+                self.wanted = merged(unread.map(Span::one).collect());
+            }
             self.lane.clear();
-            self.lane.read(cx, source.name, self.picked.iter().copied().collect(), false, Detail::Records);
+            self.lane.read(cx, source.name, self.wanted.clone(), false, Detail::Records);
         }
         is_read
+    }
+
+    /// Not below the log start: the record may have been deleted since it was read.
+    fn preloaded(&self, cx: &Context, offset: Offset) -> Option<&Arc<Piece>> {
+        self.preload.get(offset).filter(|_| offset >= cx.bounds.start)
+    }
+
+    /// The piece that has a picked record, or shows that it is gone.
+    fn piece(&self, cx: &Context, offset: Offset) -> Option<&Arc<Piece>> {
+        let read = || self.lane.get(offset).filter(|_| overlaps(&self.wanted, Span::one(offset)));
+        self.preloaded(cx, offset).or_else(read)
     }
 
     /// True: there may be another step.
@@ -198,7 +225,7 @@ impl Forwarder {
         let (mut records, mut spans, mut bytes) = (Vec::new(), Vec::new(), BATCH_HEADER_LEN);
         let mut is_route_old = false;
         while let Some(offset) = self.picked.front().map(|span| span.first) {
-            let piece = self.lane.get(offset).cloned();
+            let piece = self.piece(cx, offset).cloned();
             if (self.copies && piece.is_none()) || (self.singles > 0 && !records.is_empty()) {
                 break;
             }
@@ -289,10 +316,8 @@ impl Forwarder {
     fn send(&mut self, cx: &mut Context, state: &State, source: &Source<'_>) {
         let Some(intent) = state.intents.map.get(&self.purpose) else { return };
         if self.batch.is_none() {
-            let from = self.lane.end().unwrap_or(0);
-            let unread = intent.spans.iter().filter(|span| self.copies && span.last >= from);
-            let unread: Vec<Span> = unread.map(|span| Span::new(span.first.max(from), span.last)).collect();
-            if !unread.is_empty() {
+            let unread = starting_at(&intent.spans, self.lane.end().unwrap_or(0));
+            if self.copies && !unread.is_empty() {
                 return self.lane.read(cx, source.name, unread, false, Detail::Records);
             }
             let record = |offset| {

@@ -109,6 +109,40 @@ fn a_timer_that_its_target_cannot_take_is_a_dead_letter() {
     assert_eq!((values(&letters), header(&letters[0], "esker.dead.cause")), (vec!["no key"], Some("target-refused")));
 }
 
+/// 2,000 timers in 20 batches, due 10 ms apart in shuffled order. The value of each is its time.
+fn scatter(desk: &mut Desk) {
+    for batch in 0..20 {
+        let time = |number: i64| (WALL + 5_000 + (batch * 100 + number) * 7_919 % 2_000 * 10).to_string();
+        let times: Vec<String> = (0..100).map(time).collect();
+        desk.produce(times.iter().map(|time| (None, time.as_str(), headers(&[(DELIVER_AT, time.as_str())]))));
+    }
+}
+
+#[test]
+fn scattered_timers_are_read_in_a_few_passes_before_they_are_due() {
+    for (read_ahead_bytes, reads_max) in [(4 << 20, 4), (64 << 10, 200), (1, 4_000)] {
+        let mut desk = desk(|_| {}, Limits { read_ahead_bytes, ..Limits::default() });
+        scatter(&mut desk);
+        desk.reads = 0;
+        desk.sleep(25_000);
+        let fired = desk.forwarded(Purpose::Timer);
+        assert_eq!(fired.len(), 2_000);
+        assert!(fired.iter().zip(values(&fired)).all(|(record, due)| record.timestamp_ms.to_string() == due));
+        assert!(desk.reads <= reads_max, "{} reads with {read_ahead_bytes} bytes", desk.reads);
+    }
+}
+
+#[test]
+fn a_timer_that_was_read_early_can_still_be_cancelled_or_deleted() {
+    let mut desk = desk(|_| {}, Limits::default());
+    desk.produce(["deleted", "cancelled", "kept"].map(|value| (None, value, headers(&[(DELAY, "1000")]))));
+    desk.sleep(999);
+    desk.bounds.start = 1;
+    desk.produce([(None, "", headers(&[(CANCELS, "1")])), (None, "new", headers(&[(DELAY, "1")]))]);
+    desk.sleep(1);
+    assert_eq!(values(&desk.forwarded(Purpose::Timer)), ["kept", "new"]);
+}
+
 #[test]
 fn paused_timers_keep_their_state() {
     let mut desk = desk(|_| {}, Limits::default());

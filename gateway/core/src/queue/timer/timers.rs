@@ -58,8 +58,10 @@ impl Timers {
 
     pub fn on_read(&mut self, cx: &Context, chunk: Chunk) {
         let lanes = self.forwarders.iter_mut().map(|forwarder| &mut forwarder.lane);
-        if let Some(lane) = lanes.chain([&mut self.lane, &mut self.index.lane]).find(|lane| lane.expects(&chunk)) {
-            lane.fill(cx, chunk);
+        let expecting = lanes.chain([&mut self.lane, &mut self.index.lane]).find(|lane| lane.expects(&chunk));
+        match expecting {
+            Some(lane) => lane.fill(cx, chunk),
+            None => self.forwarders[0].preload.on_read(cx, chunk),
         }
     }
 
@@ -74,7 +76,7 @@ impl Timers {
     pub fn pump(&mut self, cx: &mut Context) {
         let Some(ages) = cx.ages.filter(|_| !self.settings.paused) else {
             self.reason = if self.settings.paused { Reason::Paused } else { Reason::Loading };
-            return;
+            return self.forwarders[0].preload.clear();
         };
         self.forwarders[0].counts_attempts = !self.settings.delays_ms.is_empty();
         self.forwarders[1].checks = (self.settings.checks, i64::from(self.settings.check_interval_ms.max(1)));
@@ -93,7 +95,7 @@ impl Timers {
                 forwarder.pump(cx, &mut self.state, &mut self.counters, &source);
             }
             if progress(&self.state) == before {
-                return;
+                return self.forwarders[0].preload.pump(cx, &self.name, &self.state.unacked, ages);
             }
         }
     }
@@ -206,7 +208,8 @@ impl Timers {
         let Some(ages) = cx.ages.filter(|_| !self.settings.paused) else { return NEVER };
         // A probe or the reader ends the wait of timers that are due already.
         let timer = if self.fence.is_some() { NEVER } else { self.first_after(self.cleared) };
-        let time = timer.min(self.index.next_load(&self.state, ages));
+        let preload = self.forwarders[0].preload.next_change(&self.state.unacked, ages);
+        let time = timer.min(preload).min(self.index.next_load(&self.state, ages));
         let wake = if time == NEVER { NEVER } else { cx.clock + time.saturating_sub(ages).clamp(0, LOOK_MS) };
         let forwarders = self.forwarders.iter().map(|forwarder| forwarder.deadline(cx.clock));
         forwarders.chain([self.lane.deadline(cx.clock), self.index.deadline(cx.clock)]).fold(wake, i64::min)
