@@ -1,6 +1,8 @@
+use esker_types::Time;
 use esker_wire::batch::{BatchBuilder, Compression, Record};
 
 use super::desk::{Desk, WALL, header, headers};
+use crate::machine::Machine;
 use crate::queue::timer::{self, ATTEMPTS, CANCELS, CONFIRMS, DELAY, DELIVER_AT, PREPARED};
 use crate::queue::*;
 
@@ -141,6 +143,20 @@ fn a_timer_that_was_read_early_can_still_be_cancelled_or_deleted() {
     desk.produce([(None, "", headers(&[(CANCELS, "1")])), (None, "new", headers(&[(DELAY, "1")]))]);
     desk.sleep(1);
     assert_eq!(values(&desk.forwarded(Purpose::Timer)), ["kept", "new"]);
+}
+
+#[test]
+fn a_timer_fires_at_its_time_after_the_clock_was_set_back() {
+    let mut desk = desk(|_| {}, Limits::default());
+    desk.produce([(None, "timer", headers(&[(DELAY, "9000")]))]);
+    // One tick sees a clock that is a minute ahead.
+    desk.machine.tick(Time::from_millis(6_000), WALL + 66_000, WALL + 66_000);
+    desk.now = 6_000;
+    desk.floor();
+    desk.sleep(2_999);
+    assert!(desk.forwarded(Purpose::Timer).is_empty());
+    desk.sleep(1);
+    assert_eq!(values(&desk.forwarded(Purpose::Timer)), ["timer"]);
 }
 
 #[test]

@@ -91,7 +91,7 @@ impl Timers {
             let settings = &self.settings;
             let topics = [Some(&settings.target), settings.check_topic.as_ref(), settings.dead_letter_topic.as_ref()];
             for (forwarder, topic) in self.forwarders.iter_mut().zip(topics) {
-                let source = Source { name: &self.name, topic, due: self.cleared.min(ages) };
+                let source = Source { name: &self.name, topic, due: self.cleared };
                 forwarder.pump(cx, &mut self.state, &mut self.counters, &source);
             }
             if progress(&self.state) == before {
@@ -118,6 +118,8 @@ impl Timers {
         {
             (self.cleared, self.fence) = (time.max(self.cleared), None);
         }
+        // After the clock was set back, the timers up to its former time need a wake-up and a probe again.
+        self.cleared = self.cleared.min(ages);
         if self.fence.is_none() && self.first_after(self.cleared) <= ages {
             let job = cx.job(&self.name);
             self.fence = Some(Fence::Probing { time: ages, job });
