@@ -41,6 +41,15 @@ pub(super) fn of_topic(
             Some(_) => is_changed = true,
         }
     }
+    let stored = caller.gateway.cluster.view.read(|state| state.topic_by_name(name)?.settings.forwarding());
+    let to = value(&changes, FORWARD_TO).unwrap_or(stored.as_ref().map(|stored| stored.to.as_str()));
+    let check =
+        value(&changes, CHECK_TOPIC).unwrap_or(stored.as_ref().and_then(|stored| stored.check_topic.as_deref()));
+    if is_changed && to.is_some() && to == check {
+        return Err(invalid(format!(
+            "{CHECK_TOPIC} must name another topic than {FORWARD_TO}: its consumers would receive undecided records"
+        )));
+    }
     if is_changed || value(&changes, FORWARD_TO).is_some() {
         changes.push(principal(caller, is_changed));
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use esker_gateway_core::queue::{Forwarded, Purpose, Target};
 use esker_metadata_core::queues::Forwarder;
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::settings::forwarding::{DEAD_LETTERS_ENABLE, FORWARD_TO};
+use esker_metadata_core::settings::forwarding::{CHECK_TOPIC, DEAD_LETTERS_ENABLE, FORWARD_TO};
 use esker_metadata_core::{CleanupPolicy, CreateTopic, QuotaKind, Setting, State, TopicRecord};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Offset, PartitionId, ProducerId, TopicId};
@@ -55,9 +55,7 @@ pub async fn route(
     }
     let topic = find().ok_or("it does not exist; create it")?;
     check_purpose(&topic, purpose)?;
-    if purpose == Purpose::Timer && gateway.cluster.view.read(|state| leads_to(state, name, &plan.topic.name)) {
-        return Err(format!("it forwards back to this topic; remove {FORWARD_TO} from one of them"));
-    }
+    gateway.cluster.view.read(|state| check_route(state, &plan.topic, hosted.index, purpose, &topic))?;
     let settings = gateway.cluster.view.read(|state| state.effective(&topic));
     let producer = gateway.write.producer_ids.next(&*gateway.cluster.store).await.map_err(|error| error.message)?;
     Ok(Target {
@@ -152,7 +150,30 @@ fn authorize(gateway: &Gateway, plan: &Plan, subscription: Option<&str>, target:
     Ok(principal)
 }
 
-/// Whether timer topics carry a record from `from` to `to`. Config changes cannot close such a loop, but an undelete can.
+/// What config changes check can change later: either topic can grow, be recreated or be undeleted.
+fn check_route(
+    state: &State,
+    source: &TopicRecord,
+    index: u32,
+    purpose: Purpose,
+    target: &TopicRecord,
+) -> Result<(), String> {
+    let publishes = || source.settings.forwarding().is_some_and(|timers| leads_to(state, &target.name, &timers.to));
+    match purpose {
+        Purpose::Timer if leads_to(state, &target.name, &source.name) => {
+            Err(format!("it forwards back to this topic; remove {FORWARD_TO} from one of them"))
+        }
+        Purpose::Timer if index as usize >= target.partitions.len() => {
+            Err(format!("it has no partition {index}; increase its partition count to {}", source.partitions.len()))
+        }
+        Purpose::Check if publishes() => {
+            Err(format!("undecided records would reach the topic of {FORWARD_TO}; set {CHECK_TOPIC} to another topic"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether timer topics carry a record from `from` to `to`.
 fn leads_to(state: &State, from: &str, to: &str) -> bool {
     let target = |name: &String| Some(state.topic_by_name(name)?.settings.forwarding()?.to);
     std::iter::successors(Some(from.to_owned()), target).take(LOOP_HOPS_MAX).any(|name| name == to)

@@ -159,6 +159,34 @@ async fn timers_are_forwarded_only_while_their_principal_may_write_the_target() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_partition_of_a_timer_topic_waits_for_the_same_partition_of_its_target() {
+    let (_world, client) = start_apart(TIMERS, &[("esker.forward.to", TOPIC)], TOPIC).await;
+    let admin = client.admin();
+    admin.alter_topic(TIMERS, 2, &[], &[]).await.expect("grown");
+    within(crate::world::send(&producer(&client), TIMERS, 1, 0..1)).await;
+    eventually(async || {
+        let status = admin.subscription_status(TIMERS, esker_metadata_core::queues::TIMERS).await;
+        status.is_ok_and(|partitions| partitions.iter().any(|p| p.detail.contains("it has no partition 1")))
+    })
+    .await;
+    admin.alter_topic(TOPIC, 2, &[], &[]).await.expect("grown");
+    eventually(async || admin.list_offsets(TOPIC, 1, Start::Latest).await.is_ok_and(|end| end.high_watermark == 1))
+        .await;
+    assert_eq!(admin.list_offsets(TOPIC, 0, Start::Latest).await.expect("listed").high_watermark, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_target_of_a_timer_topic_cannot_be_its_check_topic() {
+    let (_world, client) = start_apart(TIMERS, &[("esker.forward.to", TOPIC)], TOPIC).await;
+    let (admin, configs) = (client.admin(), [("esker.check.topic", TOPIC), ("esker.forward.to", TOPIC)]);
+    let altered = admin.alter_topic(TIMERS, 0, &configs[..1], &[]).await.map(drop);
+    let created = admin.create_topic("outbox", 1, &configs).await.map(drop);
+    for outcome in [altered, created] {
+        assert!(outcome.expect_err("the same topic").to_string().contains("would receive undecided records"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_loop_that_an_undelete_closes_forwards_nothing() {
     let (_world, client) = start_apart(TIMERS, &[("esker.forward.to", TOPIC)], TOPIC).await;
     write(&client, TIMERS, vec![with_header("next year", DELAY, 365 * 86_400_000_i64)]).await;
