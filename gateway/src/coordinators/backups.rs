@@ -1,5 +1,7 @@
 //! Backups in the bucket of state that lives in a partition of an internal topic. Such logs are never offloaded.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 use esker_cache::{Class, Error, Kind, Store};
 use esker_cache_core::groups::{COPY_MAX, CopyName};
@@ -10,20 +12,31 @@ use crate::storage::bucket::Bucket;
 
 pub const CLASS: Class = Class::Background;
 
-/// Writes a backup, then deletes all but the newest `keep` of this incarnation. Those of earlier incarnations stay, as their
-/// objects do.
-pub async fn write(
-    gateway: &Gateway,
-    bucket: &Bucket,
-    name: CopyName,
-    bytes: Bytes,
-    keep: usize,
-) -> Result<(), String> {
+/// The backups of this incarnation that stay. Those of earlier incarnations all stay, as their objects do.
+#[derive(Clone, Copy)]
+pub struct Keep {
+    pub newest: usize,
+    /// Also the last one that was written up to this time.
+    pub as_of: Option<SystemTime>,
+}
+
+impl Keep {
+    /// The others of these backups, which have the times at which they were written.
+    fn obsolete(self, mut backups: Vec<(CopyName, SystemTime)>) -> Vec<CopyName> {
+        backups.sort_unstable_by_key(|(name, _)| std::cmp::Reverse(*name));
+        let spared = backups.iter().find(|(_, written)| Some(*written) <= self.as_of).map(|(name, _)| *name);
+        backups.into_iter().skip(self.newest).map(|(name, _)| name).filter(|name| Some(*name) != spared).collect()
+    }
+}
+
+/// Writes a backup, then deletes older ones.
+pub async fn write(gateway: &Gateway, bucket: &Bucket, name: CopyName, bytes: Bytes, keep: Keep) -> Result<(), String> {
     bucket.ours(gateway.cluster.incarnation(), gateway.cluster.boot).await?;
     let failed = |error: Error| error.to_string();
     bucket.store.put(&name.to_string(), bytes, CLASS).await.map_err(failed)?;
-    let all = list(bucket, name.partition).await.map_err(failed)?;
-    for old in all.into_iter().filter(|old| *old <= name && old.incarnation == name.incarnation).skip(keep) {
+    let listed = bucket.store.list_all(&CopyName::folder(name.partition), CLASS).await.map_err(failed)?;
+    let all = listed.iter().filter_map(|object| Some((object.key.parse::<CopyName>().ok()?, object.modified)));
+    for old in keep.obsolete(all.filter(|(old, _)| *old <= name && old.incarnation == name.incarnation).collect()) {
         bucket.store.delete(&old.to_string(), CLASS).await.map_err(failed)?;
     }
     Ok(())
@@ -78,6 +91,19 @@ mod tests {
     use esker_types::Epoch;
 
     use super::*;
+
+    #[test]
+    fn the_last_backup_before_the_recovery_point_stays() {
+        let time = |seconds: i64| SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(seconds.unsigned_abs());
+        let name = |end| CopyName { partition: PartitionId(7), incarnation: 0, epoch: Epoch(1), end };
+        for (as_of, obsolete) in
+            [(None, vec![3, 2, 1]), (Some(5), vec![3, 2, 1]), (Some(25), vec![3, 1]), (Some(45), vec![3, 2, 1])]
+        {
+            let backups = (1..=5).map(|end| (name(end), time(10 * end))).collect();
+            let found = Keep { newest: 2, as_of: as_of.map(time) }.obsolete(backups);
+            assert_eq!(found, obsolete.into_iter().map(name).collect::<Vec<_>>(), "{as_of:?}");
+        }
+    }
 
     /// If it counted as damaged, an older backup would bring deleted groups back.
     #[tokio::test]

@@ -2,6 +2,7 @@
 //! else from the start offsets in the metadata (S17).
 
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use esker_cache_core::groups::CopyName;
 use esker_gateway_core::queue::{QueueMachine, Request, Response};
@@ -11,13 +12,15 @@ use futures_util::stream::{self, StreamExt};
 
 use super::Queues;
 use super::hosted::Hosted;
-use crate::coordinators::backups::{self, CLASS};
+use crate::coordinators::backups::{self, CLASS, Keep};
 use crate::gateway::Gateway;
 use crate::storage::bucket::Bucket;
 use crate::tiering::offload::is_chosen;
 
-/// Backups kept per partition. A restore to a recovery point needs one that is older than the point.
+/// The newest backups kept per partition: a recovery point that is still in progress needs one from before its cut.
 const KEEP: usize = 4;
+/// A restore uses a backup only if it is this much older than the point, since object stores date objects to the second.
+const CLOCK_MARGIN_MS: i64 = 1_000;
 const PARALLEL: usize = 8;
 
 impl Queues {
@@ -29,9 +32,7 @@ impl Queues {
             let mut swept_to = gateway.cluster.view.read(State::wall);
             while !interval.is_zero() && !bucket.store.is_read_only() {
                 tokio::time::sleep(interval).await;
-                let all: Vec<_> = self.all_hosted().into_iter().map(|one| self.back_up_one(&bucket, one)).collect();
-                let results: Vec<Result<(), String>> = stream::iter(all).buffer_unordered(PARALLEL).collect().await;
-                let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+                let failures = self.back_up_all(&bucket).await;
                 self.shared.metrics.backup_failures.inc_by(failures.len() as u64);
                 if let Some(reason) = failures.first() {
                     tracing::warn!(partitions = failures.len(), reason, "cannot back up subscriptions to the bucket");
@@ -45,7 +46,26 @@ impl Queues {
         self.shared.cancel.run_until_cancelled(backing_up).await;
     }
 
-    async fn back_up_one(&self, bucket: &Bucket, hosted: Arc<Hosted>) -> Result<(), String> {
+    /// Returns one error for each partition that failed.
+    async fn back_up_all(&self, bucket: &Bucket) -> Vec<String> {
+        let hosted = self.all_hosted();
+        if hosted.is_empty() {
+            return Vec::new();
+        }
+        // Without a backup from before the newest recovery point, a restore would deliver and forward all retained records again.
+        let point = match bucket.store.points().await {
+            Ok(points) => points.into_iter().max(),
+            Err(error) => return vec![error.to_string(); hosted.len()],
+        };
+        let as_of_ms = point.map(|point| point.taken.0.saturating_sub(CLOCK_MARGIN_MS).max(0).unsigned_abs());
+        let keep =
+            Keep { newest: KEEP, as_of: as_of_ms.and_then(|ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms))) };
+        let all: Vec<_> = hosted.into_iter().map(|one| self.back_up_one(bucket, one, keep)).collect();
+        let results: Vec<Result<(), String>> = stream::iter(all).buffer_unordered(PARALLEL).collect().await;
+        results.into_iter().filter_map(Result::err).collect()
+    }
+
+    async fn back_up_one(&self, bucket: &Bucket, hosted: Arc<Hosted>, keep: Keep) -> Result<(), String> {
         let gateway = &self.shared.gateway;
         // A partition that is loading or moving is backed up in the next round.
         let Ok(Response::Copy { bytes, .. }) = self.call(&hosted, Request::Copy).await else { return Ok(()) };
@@ -57,7 +77,7 @@ impl Queues {
         }
         let (partition, incarnation) = (hosted.log.id, gateway.cluster.incarnation());
         let name = CopyName { partition, incarnation, epoch: news.epoch, end: news.high_watermark };
-        backups::write(gateway, bucket, name, bytes, KEEP).await?;
+        backups::write(gateway, bucket, name, bytes, keep).await?;
         *hosted.backed_up.lock() = version;
         self.shared.metrics.backups.inc();
         Ok(())

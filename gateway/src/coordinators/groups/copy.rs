@@ -79,7 +79,7 @@ impl Groups {
             epoch: news.epoch,
             end: news.high_watermark,
         };
-        backups::write(gateway, bucket, name, copy, 1).await?;
+        backups::write(gateway, bucket, name, copy, backups::Keep { newest: 1, as_of: None }).await?;
         self.shared.metrics.copies.inc();
         Ok(found)
     }
