@@ -4,14 +4,15 @@ import json
 import secrets
 import shutil
 import subprocess
+import urllib.request
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import runbook
-from drill import Drill, Failed, kill, responds, wait
-from store import Store
+from drill import TIMEOUT, Drill, Failed, kill, responds, wait
+from store import Bucket
 
 PORTS = {"metadata": 14441, "bookie": 14451, "gateway": 14434}
 HTTP_PORTS = {"metadata": 14081, "bookie": 14082, "gateway": 14083}
@@ -58,10 +59,12 @@ class Node:
 
 
 class Cluster:
-    """`zones` has, for each role, one letter per node: its zone."""
+    """`zones` has, for each role, one letter per node: its zone. `program` runs the commands, and the nodes that start next."""
 
-    def __init__(self, drill: Drill, store: Store, name: str = "production", zones: Mapping[str, str] | None = None) -> None:
-        self.drill, self.store, self.directory = drill, store, drill.directory / name
+    def __init__(
+        self, drill: Drill, store: Bucket, name: str = "production", zones: Mapping[str, str] | None = None, program: str = "esker"
+    ) -> None:
+        self.drill, self.store, self.directory, self.program = drill, store, drill.directory / name, program
         self.credentials = store.read_write
         self.password = secrets.token_hex(12)
         self.settings = {role: dict(settings) for role, settings in SETTINGS.items()}
@@ -111,7 +114,7 @@ class Cluster:
         for node in nodes:
             node.config.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in self.configuration(node).items()))
             environment = {**self.credentials, "TOKIO_WORKER_THREADS": "1"}
-            node.process = self.drill.spawn(["esker", node.role, "--config", str(node.config)], node.log, environment)
+            node.process = self.drill.spawn([self.program, node.role, "--config", str(node.config)], node.log, environment)
         self.wait_for(nodes, "/readyz" if ready else "/healthz")
 
     def wait_for(self, nodes: Sequence[Node], path: str = "/readyz") -> None:
@@ -162,12 +165,29 @@ class Cluster:
         for node in nodes:
             shutil.rmtree(node.data, ignore_errors=True)
 
+    def native_address(self, gateway: Node) -> str:
+        return f"{gateway.host}:{NATIVE_PORT}"
+
+    def login(self, user: str) -> list[str]:
+        """The flags that run a command as this user. All users have the same password."""
+        (self.directory / "password").write_text(self.password)
+        return ["--user", user, "--password-file", "password"]
+
+    def counter(self, name: str) -> float:
+        """The sum over all gateways."""
+        total = 0.0
+        for node in self.gateways:
+            with urllib.request.urlopen(f"http://{node.host}:{HTTP_PORTS[node.role]}/metrics", timeout=TIMEOUT) as response:
+                lines = response.read().decode().splitlines()
+            total += sum(float(line.split()[-1]) for line in lines if line.startswith(f"{name}_total"))
+        return total
+
     def environment(self) -> dict[str, str]:
         """Of the administrator's shell."""
         # A command that starts at a dead gateway waits for a timeout first.
         live_first = sorted(self.gateways, key=lambda node: node.process is None or node.process.poll() is not None)
         return {
-            "ESKER_SERVER": ",".join(f"{node.host}:{NATIVE_PORT}" for node in live_first),
+            "ESKER_SERVER": ",".join(map(self.native_address, live_first)),
             "ESKER_METADATA": ",".join(node.address for node in self.metadata),
             "ESKER_CA": str(self.ca),
             "DRILL_HOSTS": str(self.directory / "hosts"),
@@ -175,7 +195,7 @@ class Cluster:
         }
 
     def attempt(self, *args: str) -> subprocess.CompletedProcess[str]:
-        return self.drill.execute(["esker", *args], self.directory, self.environment())
+        return self.drill.execute([self.program, *args], self.directory, self.environment())
 
     def esker(self, *args: str) -> str:
         """Runs a command that must succeed, and returns its output."""
@@ -209,14 +229,14 @@ class Cluster:
         except Failed as timeout:
             raise Failed(f"{timeout}: {self.conditions()}") from None
 
-    def client(self) -> dict[str, Any]:
+    def client(self, user: str = USER) -> dict[str, Any]:
         """Configuration for librdkafka."""
         return {
             "bootstrap.servers": ",".join(f"{node.host}:{KAFKA_PORT}" for node in self.gateways),
             "security.protocol": "SASL_SSL",
             "ssl.ca.location": str(self.ca),
             "sasl.mechanism": "SCRAM-SHA-512",
-            "sasl.username": USER,
+            "sasl.username": user,
             "sasl.password": self.password,
             "log_level": 0,
         }

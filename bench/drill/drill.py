@@ -26,8 +26,8 @@ class Skipped(Exception):
 
 
 class Drill:
-    def __init__(self, name: str, esker: Path, seed: int) -> None:
-        self.name, self.random = name, random.Random(seed)
+    def __init__(self, name: str, esker: Path, seed: int, bench: Path, old_esker: Path | None) -> None:
+        self.name, self.random, self.bench, self.old_esker = name, random.Random(seed), bench, old_esker
         self.cleanup = contextlib.ExitStack()
         self.directory = Path(tempfile.mkdtemp(prefix=f"esker-drill-{name}-"))
         self.started = time.monotonic()

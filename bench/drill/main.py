@@ -8,10 +8,12 @@ import traceback
 from pathlib import Path
 
 import ca_rotation
+import queues
 import quorum
 import read_only
 import restore
 import undelete
+import upgrade
 import zones
 from drill import ROOT, Drill, Failed, Skipped
 
@@ -22,6 +24,8 @@ DRILLS = {
     "restore": restore.run,
     "undelete": undelete.run,
     "ca-rotation": ca_rotation.run,
+    "queues": queues.run,
+    "upgrade": upgrade.run,
 }
 
 
@@ -29,6 +33,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="esker-bench drill", description=__doc__)
     parser.add_argument("name", choices=[*DRILLS, "chart-upgrade"])
     parser.add_argument("--esker", type=Path, default=ROOT / "target/release/esker", help="the esker binary")
+    parser.add_argument("--bench", type=Path, help="the esker-bench binary [default: the one beside esker]")
+    parser.add_argument("--old", type=Path, help="for `upgrade`: the esker binary of an earlier release")
     parser.add_argument("--seed", type=int, default=1, help="selects the nodes that are restarted")
     parser.add_argument("--keep", action="store_true", help="keep logs and data even if the drill passes")
     args = parser.parse_args()
@@ -40,7 +46,8 @@ def main() -> int:
 
     # Unwinds like Ctrl-C, so that the servers are stopped.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    drill = Drill(args.name, args.esker.resolve(), args.seed)
+    bench = args.bench or args.esker.with_name("esker-bench")
+    drill = Drill(args.name, args.esker.resolve(), args.seed, bench.resolve(), args.old and args.old.resolve())
     try:
         with drill.cleanup:
             DRILLS[args.name](drill)

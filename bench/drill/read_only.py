@@ -32,7 +32,7 @@ def run(drill: Drill) -> None:
     takeover = production.attempt("recover", "--from", store.url, "--data", "takeover", "--give-up-bookies")
     drill.holds("an ordinary restore is rejected", takeover.returncode != 0 and "still running" in takeover.stderr)
 
-    copy = Copy(production, key)
+    copy = Copy(production, store, key)
     drill.none("copy: flushed records missing", audit.lost(flushed, audit.read(copy.client())), len(flushed))
     drill.step("set retention.ms=1000 on the copy, and delete a topic there")
     for topic in TOPICS:
@@ -64,16 +64,16 @@ def offloaded(cluster: Cluster) -> int:
 class Copy:
     """A standalone broker restored from production's bucket. Its key may only get and list objects."""
 
-    def __init__(self, production: Cluster, key: str) -> None:
+    def __init__(self, production: Cluster, store: Store, key: str) -> None:
         self.production, drill = production, production.drill
         self.host, self.data = f"{drill.subnet()}.1", drill.directory / "copy"
-        credentials = production.store.read_only(COPY_USER)
+        credentials = store.read_only(COPY_USER)
         production.runbook("restore-read-only", credentials, data=str(self.data), key=key)
         http = f"{self.host}:14080"
         settings = [f"gateway.objects.{setting}" for setting in EAGER_DELETION]
         settings += [f'gateway.{listener}.login=["scram-sha-512"]' for listener in ("kafka", "quic")]
         settings += [f"gateway.kafka.cert={self.data}/tls/gateway.pem", f"gateway.kafka.key={self.data}/tls/gateway.key"]
-        command = ["esker", "standalone", "--data", str(self.data), "--object-store", production.store.url, "--http", http]
+        command = ["esker", "standalone", "--data", str(self.data), "--object-store", store.url, "--http", http]
         command += ["--quic", f"{self.host}:{NATIVE_PORT}", "--kafka", f"{self.host}:{KAFKA_PORT}", *(f"--set={each}" for each in settings)]
         log = drill.directory / "copy.log"
         process = drill.spawn(command, log, credentials)

@@ -1,13 +1,15 @@
-"""MinIO as the S3 server: one bucket, a read-write key, a read-only key, and a log of all requests."""
+"""S3 servers. MinIO has one bucket, a read-write key, a read-only key, and a log of all requests."""
 
 import json
 import secrets
 import shutil
 import threading
+import urllib.request
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Protocol
 
-from drill import Drill, Failed, Skipped, responds, wait
+from drill import TIMEOUT, Drill, Failed, Skipped, responds, wait
 
 BUCKET = "esker-drill"
 READ_ONLY_POLICY = {
@@ -28,6 +30,30 @@ class Request:
 
     def writes(self) -> bool:
         return not self.operation.startswith(("Get", "Head", "List"))
+
+
+class Bucket(Protocol):
+    url: str
+    # The environment of a node.
+    read_write: dict[str, str]
+
+
+class CloudStore:
+    """`esker-bench s3` with the timing of a cloud: 30 ms to the first byte, and 80 MB/s per request."""
+
+    def __init__(self, drill: Drill) -> None:
+        if not drill.bench.is_file():
+            raise Skipped(f"{drill.bench} does not exist: build esker-bench, or pass --bench")
+        self.address, log = f"{drill.subnet()}.1:14900", drill.directory / "s3.log"
+        self.read_write = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"}
+        drill.spawn([str(drill.bench), "s3", "--listen", self.address, "--first-byte-ms", "30", "--request-mbps", "80"], log, {})
+        wait("the S3 server to start", lambda: "path_style=true" in log.read_text())
+        self.url = next(line for line in log.read_text().splitlines() if line.startswith("s3://"))
+
+    def take_bytes_read(self) -> int:
+        """The bytes of ranged GETs since the last call."""
+        with urllib.request.urlopen(f"http://{self.address}/_reads", data=b"", timeout=TIMEOUT) as response:
+            return int(response.read().split()[1])
 
 
 class Store:

@@ -1,10 +1,11 @@
-"""A consumer of the subscription `orders/shipping`, which must receive every order at least once."""
+"""Consumers of the subscription `orders/shipping` and of the share group `packing`. Each must receive every order at least once."""
 
 import json
 import subprocess
 
 from cluster import Cluster
 from drill import TIMEOUT, Drill, wait
+from jobs import SHARE_CONFIGS, ShareGroup, configure_group
 from load import Load
 
 CONSUME = ["consume", "orders", "--subscription", "shipping", "--format", "json"]
@@ -12,20 +13,25 @@ CONSUME = ["consume", "orders", "--subscription", "shipping", "--format", "json"
 
 class Worker:
     def __init__(self, drill: Drill, cluster: Cluster) -> None:
-        """Creates the subscription, and consumes until `stop`."""
+        """Creates the subscription and the share group, and consumes until `stop`."""
         self.drill, self.output = drill, drill.directory / "shipped.json"
         cluster.esker("subscription", "create", "orders/shipping", "--from", "earliest", "--mode", "failover")
         with self.output.open("w") as out, (drill.directory / "worker.log").open("w") as log:
             self.process = subprocess.Popen(["esker", *CONSUME], stdout=out, stderr=log, env=drill.environment | cluster.environment())
         drill.cleanup.callback(self.process.kill)
+        cluster.allow("read,alter-configs", "group:packing")
+        configure_group(cluster.client(), "packing", SHARE_CONFIGS)
+        self.group = ShareGroup(drill, cluster.client(), "packing", "orders")
 
     def wait_for_orders(self) -> None:
-        size = self.output.stat().st_size
+        size, received = self.output.stat().st_size, len(self.group.received)
         wait("the subscription to deliver an order", lambda: self.output.stat().st_size > size)
+        wait("the share group to deliver an order", lambda: len(self.group.received) > received)
 
     def stop(self) -> None:
         self.process.terminate()
         self.process.wait(TIMEOUT)
+        self.group.stop()
 
     def check(self, when: str, load: Load) -> None:
         """Consumes the backlog on the load's cluster. The load must be stopped."""
@@ -34,3 +40,7 @@ class Worker:
         shipped = {json.loads(line)["value"] for line in lines}
         orders = [ack for ack in load.acks if ack.topic == "orders"]
         self.drill.none(f"{when}: orders that the subscription skipped", [ack for ack in orders if ack.value not in shipped], len(orders))
+        rest = ShareGroup(self.drill, load.cluster.client(), "packing", "orders")
+        unpacked = rest.missing({ack.value for ack in orders} - set(self.group.received))
+        rest.stop()
+        self.drill.none(f"{when}: orders that the share group skipped", unpacked, len(orders))

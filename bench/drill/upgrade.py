@@ -1,0 +1,72 @@
+"""Upgrades a cluster node by node from a release without queues, under load. Queues must be rejected until the upgrade is finalized,
+and must then deliver the records that the old release wrote."""
+
+import json
+
+import audit
+from cluster import Cluster
+from confluent_kafka import Producer
+from drill import Drill, Skipped, eventually, wait
+from jobs import SHARE_CONFIGS, Job, ShareGroup, configure_group, produce
+from load import Load
+from store import Store
+
+CREATE_SUBSCRIPTION = ["subscription", "create", "orders/shipping", "--from", "earliest"]
+CREATE_TIMERS = ["topic", "create", "orders.later", "--partitions", "6", "--config=esker.forward.to=orders"]
+
+
+def run(drill: Drill) -> None:
+    if not drill.old_esker:
+        raise Skipped("pass --old with the binary of a release before cluster version 10")
+    cluster = Cluster(drill, Store(drill), program=str(drill.old_esker))
+    cluster.bootstrap()
+    load = Load(cluster)
+    load.create_topics({"orders": ["segment.ms=2000", "local.retention.ms=1"]})
+    cluster.allow("read,alter-configs", "group:packing")
+    cluster.allow("write", "topic:orders.later")
+    load.start()
+    wait("a segment in the bucket", lambda: '"tier":"object"' in cluster.esker("segment", "list", "orders", "--json"), interval=1)
+
+    # The new CLI meets old and new nodes in every role.
+    cluster.program = "esker"
+    for node in cluster.nodes:
+        drill.step(f"upgrade {node.name}")
+        cluster.stop([node])
+        cluster.start([node])
+        load.wait_for_writes()
+        if node in (cluster.metadata[0], cluster.gateways[0], cluster.gateways[-1]):
+            check_rejected(cluster, f"after {node.name}", is_upgraded=node is cluster.gateways[-1])
+    early = ShareGroup(drill, cluster.client(), "packing", "orders")
+    drill.holds("before finalize: a share consumer reports an error", eventually(lambda: early.errors) and not early.received)
+    early.stop()
+
+    drill.step("finalize")
+    wait("`esker cluster finalize` to succeed", lambda: cluster.attempt("cluster", "finalize").returncode == 0, interval=1)
+    cluster.esker(*CREATE_SUBSCRIPTION)
+    cluster.esker(*CREATE_TIMERS)
+    configure_group(cluster.client(), "packing", SHARE_CONFIGS)
+    group = ShareGroup(drill, cluster.client(), "packing", "orders", members=2)
+    produce(Producer(cluster.client()), "orders.later", [Job("delayed", 5, {"esker.delay.ms": 500})])
+    load.wait_for_writes()
+    load.stop()
+    orders = [ack.value for ack in load.acks if ack.topic == "orders"] + ["delayed"]
+    drill.none("finalized: orders that the share group skipped", group.missing(orders), len(orders))
+    group.stop()
+    lines = cluster.esker("consume", "orders", "--subscription", "shipping", "--to-end", "--format", "json").splitlines()
+    shipped = {json.loads(line)["value"].strip() for line in lines}
+    drill.none("finalized: orders that the subscription skipped", sorted(set(orders) - shipped), len(orders))
+    audit.check_nothing_lost(drill, "finalized", load)
+
+
+def check_rejected(cluster: Cluster, when: str, is_upgraded: bool) -> None:
+    """Through each gateway. An old gateway cannot say what to do."""
+    accepted, unclear = [], []
+    for gateway in cluster.gateways:
+        for command in (CREATE_SUBSCRIPTION, CREATE_TIMERS):
+            done = cluster.attempt(*command, "--server", cluster.native_address(gateway))
+            outcome = f"{command[0]} through {gateway.name}: {done.stderr.strip()}"
+            accepted += [outcome] if done.returncode == 0 else []
+            unclear += [outcome] if "finalize" not in done.stderr else []
+    cluster.drill.none(f"{when}: queues accepted before finalize", accepted)
+    if is_upgraded:
+        cluster.drill.none(f"{when}: errors that do not mention finalize", unclear)
