@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use esker_gateway_core::queue::{Config, Mode, Settings, SubscriptionSpec, TimerSettings};
+use esker_gateway_core::queue::{Config, Settings, SubscriptionSpec, TimerSettings};
 use esker_metadata_core::mirror::MirrorState;
 use esker_metadata_core::queues::{Forwarder, SubscriptionKind, SubscriptionRecord};
 use esker_metadata_core::{GroupRecord, State, TopicRecord};
@@ -75,13 +75,6 @@ impl Plan {
         let found = self.find(name)?;
         let of_group = found.group.as_ref().and_then(|group| group.settings.forwarder());
         of_group.or_else(|| Forwarder::parse(&found.record.owner))
-    }
-
-    /// Whether reading ahead decompresses batches.
-    pub fn decodes_records(&self) -> bool {
-        self.subscriptions.iter().any(|Subscription { record, settings, .. }| {
-            record.kind == SubscriptionKind::Timers || settings.mode == Mode::Key || settings.filter.is_some()
-        })
     }
 
     fn find(&self, name: &str) -> Option<&Subscription> {

@@ -85,7 +85,7 @@ impl Cursors {
 pub(super) async fn read(shared: &Shared, hosted: &Hosted, read: Read) -> queue::Chunk {
     let (bytes_max, mut memory) = reserve(shared, hosted, read.bytes).await;
     let (end, committed) = (read.wanted.last().map_or(0, |span| span.last + 1), read.committed);
-    let (gateway, decodes) = (&*shared.gateway, hosted.plan().decodes_records());
+    let gateway = &*shared.gateway;
     let mut scan = read.clone().scan();
     let mut cursor = hosted.cursors.take(scan.next_offset().unwrap_or(end), committed);
     scan.gap(hosted.data.news().log_start);
@@ -99,7 +99,7 @@ pub(super) async fn read(shared: &Shared, hosted: &Hosted, read: Read) -> queue:
             }
             Err(error) => return scan.fail(error.message),
         };
-        let is_expensive = decodes && entries.iter().any(is_compressed);
+        let is_expensive = entries.iter().flat_map(batches).any(|batch| read.decompresses(&batch));
         let fed = match is_expensive {
             true => gateway.admission.unpacking.run(move || feed(scan, &entries, &aborted)).await,
             false => Ok(feed(scan, &entries, &aborted)),
@@ -138,10 +138,6 @@ async fn reserve(shared: &Shared, hosted: &Hosted, bytes: usize) -> (usize, Rese
 fn feed(mut scan: Scan, entries: &[CachedEntry], aborted: &[Aborted]) -> (Scan, Result<(), String>) {
     let fed = entries.iter().try_for_each(|entry| scan.batches(entry.batches.clone(), entry.end_offset, aborted));
     (scan, fed)
-}
-
-fn is_compressed(entry: &CachedEntry) -> bool {
-    batches(entry).any(|batch| !batch.header().compression().is_ok_and(|codec| codec.is_none()))
 }
 
 fn batches(entry: &CachedEntry) -> impl Iterator<Item = Batch> + use<> {

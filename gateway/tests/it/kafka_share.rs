@@ -126,7 +126,7 @@ async fn acknowledgements_of_a_partition_apply_all_or_none() {
     setup.produce(&["a", "b", "c", "d", "e", "f"]).await;
     let (mut one, mut other) = (setup.member("one").await, setup.member("other").await);
     let first = one.acquire(4).await;
-    assert_eq!((acquired(&first), values(&first.records).len()), (vec![(0, 3, 1)], 6), "the batch is sent whole");
+    assert_eq!((acquired(&first), values(&first.records).len()), (vec![(0, 3, 1)], 4), "only leased records are sent");
     assert_eq!(acquired(&other.acquire(4).await), [(4, 5, 1)]);
     assert_eq!(one.acknowledge(&[(0, 1, ACCEPT), (4, 4, ACCEPT)]).await, Some(code::INVALID_RECORD_STATE));
     assert_eq!(one.acknowledge(&[(2, 3, ACCEPT), (0, 1, ACCEPT)]).await, Some(code::INVALID_REQUEST));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use esker_gateway_core::queue::{AckRange, Delivery, DeliveryId, Member, Mode, Response, Span, Verdict};
 use esker_types::{Offset, Rules};
-use esker_wire::batch::{Batch, DecodeLimits};
+use esker_wire::batch::{DecodeLimits, split};
 
 use super::World;
 use super::dispatcher::value;
@@ -101,7 +101,7 @@ impl<R: Rules> World<R> {
     }
 
     pub(super) fn check_delivery(&mut self, member: &Member, delivery: &Delivery) {
-        let batches = delivery.payload().into_iter().map(|bytes| Batch::verify(bytes).expect("a valid batch"));
+        let batches = split(delivery.payload().concat().into(), true).map(|batch| batch.expect("a valid batch"));
         let records = batches.flat_map(|batch| batch.records(DecodeLimits::default()).expect("valid records"));
         let sent: BTreeSet<Offset> = records.filter_map(|record| value(&record.expect("a valid record"))).collect();
         let limit = self.plan.settings.as_ref().map_or(0, |settings| settings.delivery_limit);

@@ -122,6 +122,7 @@ impl Plan {
             blocked_keys: *rng.pick(&[2, 1_000]),
             read_ahead_bytes: *rng.pick(&[1, 2_000, 1 << 20]),
             pass_offsets: *rng.pick(&[3, 1_000]),
+            fast_records: *rng.pick(&[1, 256]),
             forward_records: rng.range(1, 4),
             resident_timers: *rng.pick(&[6, 6, 1_000]),
             block_timers: 2,

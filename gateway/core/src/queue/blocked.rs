@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use esker_types::Offset;
 
 use super::api::Member;
+use super::key_map::KeyMap;
 
 /// Which consumer may get the next record of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +21,7 @@ pub type Keys = BTreeSet<(Offset, u64)>;
 #[derive(Debug, Default)]
 pub struct Blocked {
     /// No record of the key was delivered from this offset on. The gate is a cache: `Free` also means "not checked yet".
-    keys: BTreeMap<u64, (Offset, Gate)>,
+    keys: KeyMap<(Offset, Gate)>,
     pub all: Keys,
     pub free: Keys,
     bound: BTreeMap<Member, Keys>,
@@ -36,11 +37,11 @@ impl Blocked {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.keys.is_empty()
+        self.all.is_empty()
     }
 
     pub fn from(&self, key: u64) -> Option<Offset> {
-        self.keys.get(&key).map(|(from, _)| *from)
+        self.keys.get(key).map(|(from, _)| *from)
     }
 
     pub fn oldest(&self) -> Option<Offset> {
@@ -58,12 +59,12 @@ impl Blocked {
         }
         self.changes += 1;
         self.dirty.insert(key);
-        if let Some((old, gate)) = self.keys.remove(&key) {
+        if let Some((old, gate)) = self.keys.remove(key) {
             self.all.remove(&(old, key));
             self.unlist(old, key, &gate);
         }
         if let Some(from) = from {
-            self.keys.insert(key, (from, Gate::Free));
+            self.keys.get_or_insert_with(key, || (from, Gate::Free));
             self.all.insert((from, key));
             self.free.insert((from, key));
         }
@@ -79,7 +80,7 @@ impl Blocked {
 
     /// Notes the gate of a key, if it is blocked.
     pub fn classify(&mut self, key: u64, gate: Gate) {
-        let Some((from, known)) = self.keys.get_mut(&key).filter(|(_, known)| *known != gate) else { return };
+        let Some((from, known)) = self.keys.get_mut(key).filter(|(_, known)| *known != gate) else { return };
         let (from, old) = (*from, std::mem::replace(known, gate.clone()));
         self.unlist(from, key, &old);
         match gate {
@@ -91,7 +92,11 @@ impl Blocked {
 
     /// All gates must be checked again.
     pub fn forget_gates(&mut self) {
-        self.keys.values_mut().for_each(|(_, gate)| *gate = Gate::Free);
+        for (_, key) in &self.all {
+            if let Some((_, gate)) = self.keys.get_mut(*key) {
+                *gate = Gate::Free;
+            }
+        }
         self.bound.clear();
         self.free.clone_from(&self.all);
     }

@@ -19,6 +19,8 @@ pub struct Consumer {
     /// Push credit. The last delivery can overdraw the bytes.
     pub records: i64,
     pub bytes: i64,
+    /// When it last added credit.
+    pub credited: i64,
     /// Its last `Acquire` was empty and it has not been woken since.
     pub is_waiting: bool,
     pub seen: i64,

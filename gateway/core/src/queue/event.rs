@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use esker_types::{Offset, PartitionId, ProducerId};
-use esker_wire::batch::{Batch, DecodeLimits, Left};
+use esker_types::{PartitionId, ProducerId};
+use esker_wire::batch::Batch;
 
 use super::api::{DeliveryId, Member, Name, Span};
+use super::cut::{SharedBatch, is_compressed};
 use super::scan::Read;
 
 /// Identifies an event that needs a result. Each must get exactly one, unless the machine is replaced.
@@ -74,7 +75,7 @@ pub struct Delivery {
     /// Ascending, disjoint, not empty. Each offset has a record, unless its batch does not decode.
     pub ranges: Vec<Leased>,
     /// Ascending, whole, as stored. Never control batches; under `read_committed` never aborted ones.
-    pub batches: Vec<Batch>,
+    pub batches: Vec<Arc<SharedBatch>>,
     /// Byte credit that this delivery used: the leased share of its batches. The consumer returns this amount.
     pub charged: u64,
     /// Duration of the leases in milliseconds.
@@ -94,29 +95,23 @@ impl Delivery {
         self.ranges.iter().map(|range| range.span.count()).sum()
     }
 
-    /// The batches to send. A batch of which less than a quarter is leased is cut to its leased records. That decompresses it, so
-    /// call this on the consumer's task.
+    /// The batches to send, cut to the leased records where that pays. The parts must be concatenated: a batch can span several.
+    /// Call this on the consumer's task, or on a blocking thread if it [`decompresses`](Self::decompresses).
     pub fn payload(&self) -> Vec<Bytes> {
-        self.batches.iter().map(|batch| self.cut(batch).unwrap_or_else(|| batch.bytes().clone())).collect()
+        let (leased, mut parts) = (self.spans(), Vec::with_capacity(self.batches.len()));
+        self.batches.iter().for_each(|batch| batch.put(&leased, &mut parts));
+        parts
     }
 
-    fn cut(&self, batch: &Batch) -> Option<Bytes> {
-        let (base, end) = (batch.header().base_offset, batch.header().end_offset());
-        let ranges = &self.ranges[self.ranges.partition_point(|range| range.span.last < base)..];
-        let ranges = &ranges[..ranges.partition_point(|range| range.span.first < end)];
-        let leased: i64 = ranges.iter().map(|range| (range.span.last + 1).min(end) - range.span.first.max(base)).sum();
-        if leased * 4 >= i64::from(batch.count()) {
-            return None;
+    pub fn decompresses(&self) -> bool {
+        let mut compressed = self.batches.iter().filter(|batch| is_compressed(batch)).peekable();
+        compressed.peek().is_some() && {
+            let leased = self.spans();
+            compressed.any(|batch| batch.is_cut(&leased))
         }
-        let is_leased = |offset: Offset| {
-            let at = ranges.partition_point(|range| range.span.last < offset);
-            ranges.get(at).is_some_and(|range| range.span.first <= offset)
-        };
-        // The cut batch gets a new CRC, which must not cover up damage.
-        let verified = Batch::verify(batch.bytes().clone()).ok()?;
-        match verified.retain(DecodeLimits::default(), |record| is_leased(record.offset)).ok()? {
-            Left::Some(cut) => Some(cut.into_bytes()),
-            Left::All | Left::Nothing => None,
-        }
+    }
+
+    fn spans(&self) -> Vec<Span> {
+        self.ranges.iter().map(|range| range.span).collect()
     }
 }

@@ -132,6 +132,7 @@ fn put_index(out: &mut Writer, state: &State, all: bool) {
 
 pub fn put_entries(out: &mut Writer, entries: &[Entry]) {
     let mut holders: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut previous: Option<(&Member, usize)> = None;
     let (mut offset, mut time, mut delivery, mut message_bytes) = (0, 0, 0, 0);
     out.count(entries.len());
     for entry in entries {
@@ -148,7 +149,11 @@ pub fn put_entries(out: &mut Writer, entries: &[Entry]) {
         match &entry.stage {
             Stage::Leased(lease) => {
                 let known = holders.len();
-                let holder = *holders.entry(&lease.holder).or_insert(known);
+                let holder = match previous {
+                    Some((member, index)) if Member::ptr_eq(member, &lease.holder) => index,
+                    _ => *holders.entry(&lease.holder).or_insert(known),
+                };
+                previous = Some((&lease.holder, holder));
                 out.count(holder);
                 if holder == known {
                     out.bytes(lease.holder.as_bytes());

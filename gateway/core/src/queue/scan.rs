@@ -9,6 +9,7 @@ use esker_types::{Offset, checksum};
 use esker_wire::batch::{Batch, DecodeLimits, Header, Record, split};
 
 use super::api::Span;
+use super::cut::{SharedBatch, is_compressed};
 use super::event::JobId;
 use super::filter::Filter;
 use super::timer::{BLOCK_TYPE, Instruction, instruction};
@@ -58,9 +59,9 @@ pub(super) struct Piece {
 pub(super) enum Content {
     /// No record to deliver (S16).
     Gap,
-    Batch(Batch),
+    Batch(Arc<SharedBatch>),
     /// With the records that pass the filter, and the hashes of their keys.
-    Keyed(Batch, Vec<(Offset, Option<u64>)>),
+    Keyed(Arc<SharedBatch>, Vec<(Offset, Option<u64>)>),
     Timers(Vec<(Offset, Instruction)>),
     Block(Bytes),
     Records(Vec<Record>),
@@ -87,6 +88,11 @@ pub struct Scan {
 }
 
 impl Read {
+    /// Whether [`Scan::batches`] decompresses this batch.
+    pub fn decompresses(&self, batch: &Batch) -> bool {
+        is_compressed(batch) && (self.detail != Detail::Nothing || !batch.header().is_whole())
+    }
+
     /// While [`Scan::next_offset`] returns an offset, read the log there and pass the result to [`Scan::batches`] or
     /// [`Scan::gap`]. Then send [`Scan::finish`] or [`Scan::fail`] to the machine. Finishing early is allowed.
     pub fn scan(self) -> Scan {
@@ -154,16 +160,16 @@ impl Scan {
     }
 
     fn content(&self, batch: Batch) -> (Content, usize) {
-        let size = batch.bytes().len();
         if batch.header().is_control() || batch.count() == 0 {
             let block = (self.read.detail == Detail::Timers).then(|| batch.control_value(BLOCK_TYPE)).flatten();
-            return block.map_or((Content::Gap, 0), |value| (Content::Block(value), size));
+            return block.map_or((Content::Gap, 0), |value| (Content::Block(value), batch.bytes().len()));
         }
         // Producers are not trusted to send records that decode. Such a batch has no keys and no headers.
-        let offsets = batch.header().base_offset..batch.header().end_offset();
+        let batch = Arc::new(SharedBatch::new(batch));
+        let size = batch.memory();
         match &self.read.detail {
             // A batch that compaction has thinned out is decoded, so that only the offsets it still has are leased.
-            Detail::Nothing if offsets.end - offsets.start == i64::from(batch.count()) => (Content::Batch(batch), size),
+            Detail::Nothing if batch.header().is_whole() => (Content::Batch(batch), size),
             detail @ (Detail::Nothing | Detail::Keys(_)) => {
                 let filter = if let Detail::Keys(filter) = detail { filter.as_ref() } else { None };
                 let keyed = |record: Record| {

@@ -245,6 +245,8 @@ pub struct Limits {
     pub read_ahead_bytes: usize,
     /// Offsets after which the scan for blocked keys starts again at the oldest.
     pub pass_offsets: i64,
+    /// Records that a consumer must hold for the reader to wait for its credit, instead of blocking its keys.
+    pub fast_records: u64,
     /// Records in one forwarded batch.
     pub forward_records: u64,
     /// Ranges of timers that stay in the state; later ones go to the time index.
@@ -268,6 +270,7 @@ impl Default for Limits {
             state_bytes: 64 << 20,
             read_ahead_bytes: 4 << 20,
             pass_offsets: 65_536,
+            fast_records: 256,
             forward_records: 8_192,
             resident_timers: 65_536,
             block_timers: 4_096,

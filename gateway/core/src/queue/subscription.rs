@@ -6,7 +6,7 @@ mod operator;
 mod rescan;
 mod round;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use esker_types::{Offset, Rule};
@@ -19,6 +19,7 @@ use super::consumers::Consumers;
 use super::context::{Context, NEVER};
 use super::event::{Delivery, Event, Purpose};
 use super::forward::{Forwarder, Source};
+use super::key_map::KeyMap;
 use super::scan::{Chunk, Detail};
 use super::settings::{Mode, Settings};
 use super::state::{State, Write};
@@ -45,11 +46,13 @@ pub struct Subscription {
     pub dead_letters: Forwarder,
     pass: Option<Pass>,
     /// Keys with acks that are not committed: the consumer that may still get their records, and the last such append (S15).
-    cooling: BTreeMap<u64, (Member, Seq)>,
+    cooling: KeyMap<(Member, Seq)>,
     cooled: VecDeque<(Seq, u64)>,
     pub counters: Counters,
     /// Why the last round of deliveries ended.
     reason: Reason,
+    /// New records wait for the credit of a key's consumer, at most until this time.
+    credit_deadline: Option<i64>,
     delivered_at: i64,
     read_at: i64,
     /// The log start that the state was last cut to.
@@ -66,10 +69,11 @@ impl Subscription {
             window: Window::default(),
             dead_letters: Forwarder::new(Purpose::DeadLetter),
             pass: None,
-            cooling: BTreeMap::new(),
+            cooling: KeyMap::default(),
             cooled: VecDeque::new(),
             counters: Counters::default(),
             reason: Reason::Loading,
+            credit_deadline: None,
             delivered_at: 0,
             read_at: 0,
             log_start: 0,
@@ -118,11 +122,19 @@ impl Subscription {
         Ok(())
     }
 
-    pub fn credit(&mut self, member: &str, session: u64, records: u32, bytes: u64) -> Result<(), Refusal> {
+    pub fn credit(
+        &mut self,
+        cx: &Context,
+        member: &str,
+        session: u64,
+        records: u32,
+        bytes: u64,
+    ) -> Result<(), Refusal> {
         let consumer = self.consumers.all.get_mut(member).filter(|consumer| consumer.session == Some(session));
         let consumer = consumer.ok_or(Refusal::UnknownConsumer)?;
         consumer.records = consumer.records.saturating_add(records.into());
         consumer.bytes = consumer.bytes.saturating_add_unsigned(bytes);
+        consumer.credited = cx.clock;
         Ok(())
     }
 
@@ -225,6 +237,7 @@ impl Subscription {
             first(&unacked.leases),
             first(&unacked.due),
             ahead(cx.moving_until),
+            self.credit_deadline.unwrap_or(NEVER),
             self.window.deadline(cx.clock),
             self.dead_letters.deadline(cx.clock),
             if self.window.bytes() > 0 { self.delivered_at.max(self.read_at) + UNUSED_MS } else { NEVER },
@@ -247,8 +260,8 @@ impl Subscription {
     /// Frees the keys whose acks are committed.
     fn cool(&mut self, cx: &Context) {
         while let Some((seq, key)) = self.cooled.pop_front_if(|(seq, _)| *seq <= cx.committed) {
-            if self.cooling.get(&key).is_some_and(|(_, last)| *last == seq) {
-                self.cooling.remove(&key);
+            if self.cooling.get(key).is_some_and(|(_, last)| *last == seq) {
+                self.cooling.remove(key);
                 self.state.blocked.classify(key, Gate::Free);
             }
         }

@@ -4,4 +4,5 @@ mod desk;
 mod filter;
 mod formats;
 mod subscriptions;
+mod throughput;
 mod timers;

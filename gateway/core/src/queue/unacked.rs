@@ -6,6 +6,7 @@ use std::sync::Arc;
 use esker_types::Offset;
 
 use super::api::{DeliveryId, Member, Span};
+use super::key_map::KeyMap;
 use super::scan::PARTITION_KEY;
 use super::status::Cause;
 
@@ -85,7 +86,7 @@ pub struct Unacked {
     pub ready: BTreeSet<Offset>,
     pub checks: BTreeSet<(i64, Offset)>,
     pub rejected: BTreeSet<Offset>,
-    keys: BTreeMap<u64, KeyEntries>,
+    keys: KeyMap<KeyEntries>,
     held: BTreeMap<Member, u64>,
     /// Numbers of records.
     pub in_flight: u64,
@@ -127,7 +128,12 @@ impl Unacked {
     }
 
     pub fn of_key(&self, key: u64) -> Option<&KeyEntries> {
-        self.keys.get(&key)
+        self.keys.get(key)
+    }
+
+    /// The consumer that has the leases of a key.
+    pub fn holder(&self, of_key: &KeyEntries) -> Option<&Member> {
+        Some(&self.entries.get(of_key.leased.front()?)?.lease()?.holder)
     }
 
     /// Records that are leased to `member`.
@@ -144,19 +150,22 @@ impl Unacked {
             && (before.count, before.key, &before.stage) == (entry.count, entry.key, &entry.stage)
         {
             entry.span.first = before.span.first;
-            self.remove(entry.span.first);
+            if let Some(before) = self.entries.remove(&entry.span.first) {
+                self.unindex(&before);
+            }
         }
         self.insert(entry);
     }
 
     /// Removes the parts within `span` of the entries that are `wanted`, and returns them in order.
     pub fn take_if(&mut self, span: Span, wanted: impl Fn(&Entry) -> bool) -> Vec<Entry> {
-        let firsts: Vec<Offset> = self.overlapping(span).filter(|e| wanted(e)).map(|e| e.span.first).collect();
-        let mut taken = Vec::with_capacity(firsts.len());
-        for first in firsts {
-            let Some(mut entry) = self.remove(first) else { continue };
+        let from = self.at(span.first).map_or(span.first, |entry| entry.span.first);
+        let found = self.entries.extract_if(from..=span.last, |_, entry| wanted(entry));
+        let mut taken: Vec<Entry> = found.map(|(_, entry)| entry).collect();
+        for entry in &mut taken {
+            self.unindex(entry);
             if entry.span.first < span.first {
-                self.insert(entry.clipped(Span::new(first, span.first - 1)));
+                self.insert(entry.clipped(Span::new(entry.span.first, span.first - 1)));
                 entry.span.first = span.first;
             }
             if span.last < entry.span.last {
@@ -165,7 +174,6 @@ impl Unacked {
             }
             self.mark(entry.span);
             self.touched.extend(entry.key.filter(|key| *key != PARTITION_KEY));
-            taken.push(entry);
         }
         taken
     }
@@ -205,14 +213,14 @@ impl Unacked {
                     None => drop(self.held.insert(lease.holder.clone(), records)),
                 }
                 if let Some(key) = entry.key {
-                    insert_sorted(&mut self.keys.entry(key).or_default().leased, first);
+                    insert_sorted(&mut self.keys.get_or_insert_with(key, KeyEntries::default).leased, first);
                 }
             }
             Stage::Due(at) => {
                 self.waiting += records;
                 let (mut is_first, mut second) = (true, None);
                 if let Some(key) = entry.key {
-                    let waiting = &mut self.keys.entry(key).or_default().waiting;
+                    let waiting = &mut self.keys.get_or_insert_with(key, KeyEntries::default).waiting;
                     is_first = insert_sorted(waiting, first) == 0;
                     second = waiting.get(1).copied();
                 }
@@ -236,10 +244,10 @@ impl Unacked {
         self.entries.insert(first, entry);
     }
 
-    fn remove(&mut self, first: Offset) -> Option<Entry> {
-        let entry = self.entries.remove(&first)?;
+    /// For an entry that was removed from `entries`.
+    fn unindex(&mut self, entry: &Entry) {
         self.removals += 1;
-        let records = entry.span.count();
+        let (first, records) = (entry.span.first, entry.span.count());
         match &entry.stage {
             Stage::Leased(lease) => {
                 self.in_flight -= records;
@@ -264,20 +272,19 @@ impl Unacked {
             }
         }
         if let Some(key) = entry.key {
-            self.remove_from_key(key, &entry);
+            self.remove_from_key(key, entry);
         }
-        Some(entry)
     }
 
     fn remove_from_key(&mut self, key: u64, entry: &Entry) {
-        let Some(of_key) = self.keys.get_mut(&key) else { return };
+        let Some(of_key) = self.keys.get_mut(key) else { return };
         let is_leased = entry.lease().is_some();
         let list = if is_leased { &mut of_key.leased } else { &mut of_key.waiting };
         let Ok(at) = list.binary_search(&entry.span.first) else { return };
         list.remove(at);
         let successor = of_key.waiting.front().copied().filter(|_| !is_leased && at == 0);
         if of_key.leased.is_empty() && of_key.waiting.is_empty() {
-            self.keys.remove(&key);
+            self.keys.remove(key);
         }
         if let Some(due) = successor.and_then(|first| self.due_of(first)) {
             self.due.insert(due);

@@ -48,7 +48,7 @@ impl QueueMachine {
                 self.with(&subscription, |cx, queue| queue.join(cx, &member, session).map(done))
             }
             Request::Credit { subscription, member, session, records, bytes } => {
-                self.with(&subscription, |_, queue| queue.credit(&member, session, records, bytes).map(done))
+                self.with(&subscription, |cx, queue| queue.credit(cx, &member, session, records, bytes).map(done))
             }
             Request::Leave { subscription, member, session, leases } => self.with(&subscription, |cx, queue| {
                 queue.leave(cx, &member, session, leases);

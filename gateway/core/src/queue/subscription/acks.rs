@@ -12,10 +12,17 @@ use crate::queue::state::Write;
 use crate::queue::status::Cause;
 use crate::queue::unacked::{Entry, Stage, merged, subtract};
 
+/// Offsets that one request may name. Its ranges can overlap, and each costs time for every entry that it covers.
+const ACK_OFFSETS_MAX: u64 = 1 << 20;
+
 impl Subscription {
     pub fn ack(&mut self, cx: &mut Context, ack: &Ack) -> Result<Response, Refusal> {
         if !ack.ranges.iter().all(|range| range.span.is_valid()) {
             return Err(Refusal::Invalid("an offset range is negative or ends before it begins"));
+        }
+        let offsets = ack.ranges.iter().map(|range| range.span.count().min(ACK_OFFSETS_MAX / 8));
+        if !ack.atomic && offsets.sum::<u64>() > ACK_OFFSETS_MAX {
+            return Err(Refusal::Invalid("the request names more than 1,048,576 offsets; split it"));
         }
         self.expire(cx);
         if let Some(consumer) = self.consumers.all.get_mut(&ack.member) {
@@ -113,7 +120,8 @@ impl Subscription {
         let Some(key) = entry.key.filter(|_| cx.holds(Rule::QueueKeyAfterCommit)) else { return };
         // No member has the empty name.
         let member = entry.lease().map_or_else(|| "".into(), |lease| lease.holder.clone());
-        if self.cooling.insert(key, (member, cx.appending)).is_none_or(|(_, seq)| seq != cx.appending) {
+        let known = self.cooling.get_or_insert_with(key, || (member.clone(), 0));
+        if std::mem::replace(known, (member, cx.appending)).1 != cx.appending {
             self.cooled.push_back((cx.appending, key));
         }
         self.state.request_write(Write::Soon);

@@ -1,13 +1,15 @@
 //! Picks the next records: redeliveries first, then blocked keys that are free again, then new records.
 
+use std::sync::Arc;
+
 use esker_types::{Offset, Rule};
-use esker_wire::batch::Batch;
 
 use super::Subscription;
 use super::round::{Round, Taker};
 use crate::queue::api::Span;
 use crate::queue::blocked::Gate;
 use crate::queue::context::Context;
+use crate::queue::cut::SharedBatch;
 use crate::queue::event::Leased;
 use crate::queue::scan::{Content, PARTITION_KEY, Piece};
 use crate::queue::settings::Mode;
@@ -18,6 +20,8 @@ use crate::queue::unacked::{Entry, Lease, Stage};
 const RETRY_SPANS: usize = 1_024;
 /// Decoded records that are looked at for one run.
 const RUN_MAX: usize = 256;
+/// How long after its last credit a consumer can count as fast.
+const FAST_MS: i64 = 250;
 
 /// Records that can be leased together.
 pub struct Offer<'a> {
@@ -25,7 +29,7 @@ pub struct Offer<'a> {
     /// Deliveries so far.
     pub count: u16,
     pub key: Option<u64>,
-    pub batch: &'a Batch,
+    pub batch: &'a Arc<SharedBatch>,
 }
 
 /// The first records of `piece` at or after `offset`, with the hash of the first one's key: one record if `single`, else a run of
@@ -34,7 +38,10 @@ pub fn next_records(piece: &Piece, offset: Offset, single: bool) -> Option<Offer
     let (span, key, batch) = match &piece.content {
         Content::Batch(batch) if offset < piece.end => (Span::new(offset, piece.end - 1), None, batch),
         Content::Keyed(batch, records) => {
-            let records = &records[records.partition_point(|(at, _)| *at < offset)..];
+            // Without a filter or compaction, the offset gives the index.
+            let guess = usize::try_from(offset - piece.base).ok();
+            let guess = guess.filter(|index| records.get(*index).is_some_and(|(at, _)| *at == offset));
+            let records = &records[guess.unwrap_or_else(|| records.partition_point(|(at, _)| *at < offset))..];
             let &(first, key) = records.first()?;
             let run = records.iter().take(if single { 1 } else { RUN_MAX }).zip(first..);
             let last = run.take_while(|((at, _), expected)| at == expected).last()?.1;
@@ -48,6 +55,7 @@ pub fn next_records(piece: &Piece, offset: Offset, single: bool) -> Option<Offer
 impl Subscription {
     /// Leases all that can be leased, and returns why no further new record is.
     pub(super) fn assign(&mut self, cx: &mut Context, round: &mut Round) -> Reason {
+        self.credit_deadline = None;
         self.redeliver(cx, round);
         self.rescan(cx, round);
         let reason = self.deliver_new(cx, round);
@@ -81,11 +89,11 @@ impl Subscription {
             if is_full || (is_new && !entries.waiting.is_empty()) {
                 return Gate::Closed;
             }
-            if let Some(lease) = entries.leased.front().and_then(|first| self.state.unacked.at(*first)?.lease()) {
-                return Gate::Bound(lease.holder.clone());
+            if let Some(holder) = self.state.unacked.holder(entries) {
+                return Gate::Bound(holder.clone());
             }
         }
-        self.cooling.get(&key).map_or(Gate::Free, |(member, _)| Gate::Bound(member.clone()))
+        self.cooling.get(key).map_or(Gate::Free, |(member, _)| Gate::Bound(member.clone()))
     }
 
     fn redeliver(&mut self, cx: &mut Context, round: &mut Round) {
@@ -184,8 +192,8 @@ impl Subscription {
                 Mode::Key => offer.key,
                 Mode::Failover | Mode::Exclusive => Some(PARTITION_KEY),
             };
-            let taker =
-                if key.is_some() { round.pick(&self.gate(key, true), false) } else { round.pick_for(offer.batch) };
+            let gate = self.gate(key, true);
+            let taker = if key.is_some() { round.pick_keyed(&gate, offer.batch) } else { round.pick_for(offer.batch) };
             match (taker, key) {
                 (Some(taker), _) => {
                     if let Some(span) = self.lease(cx, &mut round.takers[taker], &Offer { key, ..offer }, false) {
@@ -193,6 +201,10 @@ impl Subscription {
                     }
                 }
                 (None, Some(key)) if key != PARTITION_KEY && cx.holds(Rule::QueueBusyKeySkipped) => {
+                    self.credit_deadline = self.credit_expected(cx, &gate).filter(|_| !round.is_starving(offer.batch));
+                    if self.credit_deadline.is_some() {
+                        return Some(Reason::NoCredit);
+                    }
                     if self.state.blocked.len() >= cx.limits.blocked_keys {
                         return Some(Reason::Limit(Limit::BlockedKeys));
                     }
@@ -202,6 +214,16 @@ impl Subscription {
                 (None, key) => return key.and_then(|key| self.key_reason(key)).or(Some(Reason::NoCredit)),
             }
         }
+    }
+
+    /// Until when the key's consumer is likely to add credit. Waiting for that is cheaper than blocking all of its keys and
+    /// reading their records again.
+    fn credit_expected(&self, cx: &Context, gate: &Gate) -> Option<i64> {
+        let Gate::Bound(member) = gate else { return None };
+        let consumer =
+            self.consumers.all.get(member).filter(|c| c.session.is_some() && c.throttled_until <= cx.clock)?;
+        let until = consumer.credited + FAST_MS;
+        (cx.clock < until && self.state.unacked.held(member) >= cx.limits.fast_records).then_some(until)
     }
 
     /// Leases the beginning of an offer, as far as credit and limits allow. There must be room for a record.
@@ -242,7 +264,7 @@ impl Subscription {
     /// What the next record of a key waits for.
     pub(super) fn key_reason(&self, key: u64) -> Option<Reason> {
         let Some(entries) = self.state.unacked.of_key(key) else {
-            return self.cooling.contains_key(&key).then_some(Reason::Committing);
+            return self.cooling.get(key).map(|_| Reason::Committing);
         };
         let offset = *entries.leased.front().or(entries.waiting.front())?;
         match &self.state.unacked.at(offset)?.stage {

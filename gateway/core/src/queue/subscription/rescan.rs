@@ -94,7 +94,7 @@ impl Subscription {
                 // A redrive can have listed it already.
                 let is_served = self.state.unacked.at(offset).is_some()
                     || round
-                        .pick(&gate, false)
+                        .pick_keyed(&gate, offer.batch)
                         .and_then(|at| self.lease(cx, &mut round.takers[at], &offer, false))
                         .is_some();
                 self.state.blocked.set(key, Some(offset + Offset::from(is_served)));

@@ -1,6 +1,7 @@
 //! The deliveries that one event leads to: which consumers have credit, and what each of them gets.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use esker_types::Offset;
 use esker_wire::batch::Batch;
@@ -10,6 +11,7 @@ use crate::queue::api::{Acquire, DeliveryId, Member, Name, Span};
 use crate::queue::blocked::Gate;
 use crate::queue::consumers::Consumers;
 use crate::queue::context::Context;
+use crate::queue::cut::SharedBatch;
 use crate::queue::event::{Delivery, Event, Leased};
 use crate::queue::settings::Mode;
 use crate::queue::status::Reason;
@@ -24,6 +26,8 @@ pub struct Round {
     pub idle: Reason,
     /// The taker that was picked last.
     last: usize,
+    /// The taker that got the last free key, and how many more it gets.
+    run: (usize, i64),
 }
 
 /// A consumer that can get records in this round.
@@ -51,7 +55,7 @@ pub struct Taker {
 impl Round {
     pub fn new(cx: &Context, subscription: &Subscription, pull: Option<&Acquire>) -> Self {
         let Subscription { consumers, settings, state, .. } = subscription;
-        let mut round = Self { takers: Vec::new(), idle: Reason::NoConsumer, last: 0 };
+        let mut round = Self { takers: Vec::new(), idle: Reason::NoConsumer, last: 0, run: (0, 0) };
         if cx.clock < cx.moving_until {
             return Self { idle: Reason::Moving, ..round };
         }
@@ -128,6 +132,30 @@ impl Round {
         }
     }
 
+    /// For a record with an ordering key. Free keys of a batch go to one consumer until they have used an eighth of its credit,
+    /// since consecutive records are cheaper to send and to ack.
+    pub fn pick_keyed(&mut self, gate: &Gate, batch: &Batch) -> Option<usize> {
+        if *gate != Gate::Free {
+            return self.pick(gate, false);
+        }
+        let (index, left) = self.run;
+        if left > 0 && self.takers[index].is_open() && self.takers[index].ends_with(batch) {
+            self.run = (index, left - 1);
+        } else {
+            let index = self.pick(gate, false)?;
+            self.run = (index, self.takers[index].records / 8 - 1);
+        }
+        Some(self.run.0)
+    }
+
+    /// Whether a consumer holds less than an eighth of what it has credit for, in records like those of `batch`.
+    pub fn is_starving(&self, batch: &Batch) -> bool {
+        let record_bytes = (batch.bytes().len() as u64).div_ceil(batch.count().max(1).into());
+        self.takers.iter().filter(|taker| taker.is_open()).any(|taker| {
+            taker.in_flight * 8 < taker.records.unsigned_abs().min(taker.bytes.unsigned_abs().div_ceil(record_bytes))
+        })
+    }
+
     /// Sends the pushed deliveries and returns the pulled one.
     pub fn finish(self, cx: &mut Context, name: &Name, consumers: &mut Consumers) -> Option<Delivery> {
         let mut pulled = None;
@@ -162,7 +190,13 @@ impl Taker {
 
     /// Adds the beginning of `leased`, which lies in `batch`, to a delivery of at most `cap` records. Returns what was added.
     /// None: this taker gets nothing more.
-    pub fn add(&mut self, cx: &mut Context, leased: Leased, batch: &Batch, cap: u64) -> Option<(Span, DeliveryId)> {
+    pub fn add(
+        &mut self,
+        cx: &mut Context,
+        leased: Leased,
+        batch: &Arc<SharedBatch>,
+        cap: u64,
+    ) -> Option<(Span, DeliveryId)> {
         let size = batch.bytes().len() as u64;
         let is_too_large = self.session.is_none()
             && !self.ends_with(batch)

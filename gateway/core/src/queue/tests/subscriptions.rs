@@ -37,7 +37,7 @@ fn a_small_part_of_a_batch_is_cut_out_and_a_loose_fetch_takes_the_whole_batch() 
     let whole = desk.log[0].bytes().clone();
     let strict = desk.acquire("a", 3, true).unwrap();
     assert_eq!(ranges(&strict), [(0, 2, 1)]);
-    assert_eq!(esker_wire::batch::Batch::verify(strict.payload().remove(0)).unwrap().count(), 3);
+    assert_eq!(esker_wire::batch::Batch::verify(strict.payload().concat().into()).unwrap().count(), 3);
     let loose = desk.acquire("b", 3, false).unwrap();
     assert_eq!((ranges(&loose), loose.payload()), (vec![(3, 99, 1)], vec![whole]));
 }

@@ -206,8 +206,15 @@ impl Attached<'_> {
             charged: delivery.charged,
             lease_ms: delivery.lease_ms,
         });
-        let frame = Frame { payload: delivery.payload(), ..self.context.push(op::SUBSCRIBE_DELIVER, &head) };
-        let throttle = self.count(frame.payload_len(), delivery.records());
+        let records = delivery.records();
+        let payload = match delivery.decompresses() {
+            true => self.context.client.gateway.admission.unpacking.run(move || delivery.payload()).await,
+            false => Ok(delivery.payload()),
+        };
+        // It fails only if the gateway is stopping.
+        let Ok(payload) = payload else { return };
+        let frame = Frame { payload, ..self.context.push(op::SUBSCRIBE_DELIVER, &head) };
+        let throttle = self.count(frame.payload_len(), records);
         if !throttle.is_zero() {
             self.consumer.throttled(throttle).await;
         }
