@@ -85,20 +85,48 @@ impl Admin {
     /// # Errors
     /// `GroupNotEmpty` while the group has members in this cluster.
     pub async fn mirror_offsets(&self, group: &str, offsets: Vec<MirrorOffset>) -> Result<Vec<Option<i64>>, Error> {
+        Ok(self.send_offsets(group, offsets, None).await?.unwrap_or_default())
+    }
+
+    /// Like [`Admin::mirror_offsets`], but never replaces offsets that another copy read later at the source.
+    ///
+    /// Start with `version` 0, keep it for each group, and read `offsets` at the source after the previous call has returned.
+    /// None: another copy may be newer. Read the source again, and repeat the call.
+    pub async fn mirror_offsets_in_order(
+        &self,
+        group: &str,
+        offsets: Vec<MirrorOffset>,
+        version: &mut u64,
+    ) -> Result<Option<Vec<Option<i64>>>, Error> {
+        self.send_offsets(group, offsets, Some(version)).await
+    }
+
+    async fn send_offsets(
+        &self,
+        group: &str,
+        offsets: Vec<MirrorOffset>,
+        mut version: Option<&mut u64>,
+    ) -> Result<Option<Vec<Option<i64>>>, Error> {
         let mut stored = Vec::with_capacity(offsets.len());
         let mut offsets = offsets.into_iter().peekable();
         while offsets.peek().is_some() {
             let (mut request, mut bytes) = (MirrorOffsets::default(), 0);
-            request.group = group.to_owned();
+            (request.group, request.version) = (group.to_owned(), version.as_deref().copied());
             while let Some(offset) = offsets.next_if(|_| bytes < OFFSET_BYTES_MAX) {
                 bytes += prost::Message::encoded_len(&offset) + 4;
                 request.offsets.push(offset);
             }
             let call = Call::new("mirror offsets", op::CALL_MIRROR_OFFSETS, &request);
             let response: MirroredOffsets = self.ask_coordinator_of(group, call).await?;
+            if let Some(version) = version.as_deref_mut() {
+                *version = response.version;
+            }
+            if response.outdated {
+                return Ok(None);
+            }
             stored.extend(response.stored.into_iter().map(|offset| (offset >= 0).then_some(offset)));
         }
-        Ok(stored)
+        Ok(Some(stored))
     }
 }
 

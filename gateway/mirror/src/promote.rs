@@ -250,8 +250,8 @@ impl Mirror {
         *waiting = "the group offsets".to_owned();
         self.source.refresh().await?;
         self.check_partitions(topics)?;
-        for problem in GroupSync::once(self, topics).await? {
-            progress(&format!("warning: {problem}; `esker mirror run` keeps trying"));
+        for problem in GroupSync::once(self, topics).await {
+            progress(&format!("warning: {problem}; run `esker mirror move-group` before the consumers start"));
         }
         Ok(ends.iter().map(|ends| ends.high_watermark).collect())
     }

@@ -84,7 +84,7 @@ pub(super) fn authorize_group(caller: Caller<'_>, request: &Request) -> Result<(
         | Request::Leave(_)
         | Request::ConsumerHeartbeat(_)
         | Request::ShareHeartbeat(_)
-        | Request::MirrorOffsets(_)
+        | Request::MirrorOffsets(..)
         | Request::Commit(_) => Operation::Read,
         Request::Pend(pend) => producers::authorize_transactional(caller, &pend.enrol.id).map(|()| Operation::Read)?,
         Request::Fetch(_)
@@ -102,7 +102,7 @@ fn authorize_topics(caller: Caller<'_>, request: &Request) -> Result<(), Denied>
     let (operation, topics): (_, BTreeSet<&String>) = match request {
         Request::ConsumerHeartbeat(beat) => (Operation::Describe, beat.topics.iter().flatten().collect()),
         Request::ShareHeartbeat(beat) => (Operation::Describe, beat.topics.iter().flatten().collect()),
-        Request::Commit(commit) | Request::MirrorOffsets(commit) => {
+        Request::Commit(commit) | Request::MirrorOffsets(commit, _) => {
             (Operation::Read, commit.offsets.iter().map(|at| &at.topic).collect())
         }
         Request::Pend(pend) => (Operation::Read, pend.commit.offsets.iter().map(|at| &at.topic).collect()),

@@ -9,7 +9,7 @@ use esker_metadata_core::rights::Operation;
 use esker_metadata_core::{Answer, PartitionQuery, PartitionRecord, Query, State, TopicRecord};
 use esker_types::error::ErrorInfo;
 use esker_types::{AllRules, ErrorCode, Offset, PartitionId};
-use esker_wire::native::{self, Done, ListedMirrors, MirrorOffset, MirrorPartition, MirrorTopic};
+use esker_wire::native::{self, Done, ListedMirrors, MirrorOffset, MirrorPartition, MirrorTopic, MirroredOffsets};
 
 use super::topics::{self, Created, NewTopic, Options};
 use super::trash::topic_id;
@@ -130,27 +130,36 @@ pub fn check_accepts_mirror(topic: &str, partition: &MirrorPartition) -> Result<
     Err(ErrorInfo::new(ErrorCode::PolicyViolation, reason))
 }
 
-/// Requires Read on the group and on the topics. Returns for each offset the stored one, or -1 if a local commit stays.
-pub async fn copy_offsets(caller: Caller<'_>, group: &str, offsets: Vec<MirrorOffset>) -> Result<Vec<i64>, Refusal> {
+/// Requires Read on the group and on the topics.
+pub async fn copy_offsets(
+    caller: Caller<'_>,
+    group: &str,
+    offsets: Vec<MirrorOffset>,
+    version: Option<u64>,
+) -> Result<MirroredOffsets, Refusal> {
     caller.authorize(Operation::Read, Resource::Group(group))?;
     offsets.iter().try_for_each(|at| caller.authorize(Operation::Read, Resource::Topic(&at.topic)))?;
     check_version(caller.gateway).map_err(Refusal::Invalid)?;
+    let mut response = MirroredOffsets::default();
     if offsets.is_empty() {
-        return Ok(Vec::new());
+        return Ok(response);
     }
     let offsets = clamped(caller.gateway, offsets).await.map_err(Refusal::Invalid)?;
     let stored: Vec<Offset> = offsets.iter().map(|at| at.offset).collect();
     let (group, who) = (group.to_owned(), Identity::default());
     let commit = Commit { group, who, generation: -1, knows_epochs: true, retention: None, offsets };
-    let Response::Commit(outcomes) = groups::call_or_create(caller, Request::MirrorOffsets(commit)).await? else {
-        return Err(ErrorCode::Internal.into());
+    let (version, outcomes) = match groups::call_or_create(caller, Request::MirrorOffsets(commit, version)).await? {
+        Response::Mirrored(version, outcomes) => (version, outcomes),
+        other => return Err(other.refusal().unwrap_or(ErrorCode::Internal).into()),
     };
+    (response.version, response.outdated) = (version, outcomes.is_none());
     let shown = |(offset, outcome)| match outcome {
         Ok(()) => Ok(offset),
         Err(ErrorCode::Precondition) => Ok(-1),
         Err(code) => Err(Refusal::Coordinator(code)),
     };
-    stored.into_iter().zip(outcomes).map(shown).collect()
+    response.stored = stored.into_iter().zip(outcomes.unwrap_or_default()).map(shown).collect::<Result<_, _>>()?;
+    Ok(response)
 }
 
 /// Limits each offset to the end of the mirrored records (M7).

@@ -18,8 +18,9 @@ pub enum Request {
     Heartbeat(Heartbeat),
     Leave(Leave),
     Commit(Commit),
-    /// Offsets that were committed in another cluster. The response is `Commit`.
-    MirrorOffsets(Commit),
+    /// Offsets that were committed in another cluster. With a version, they are stored only if no other copy came in between.
+    /// The response is `Mirrored`, or `Commit` if the request cannot be served.
+    MirrorOffsets(Commit, Option<u64>),
     /// Offsets that count when a transaction does.
     Pend(Pend),
     /// A transaction is decided: of all groups here.
@@ -58,6 +59,8 @@ pub enum Response {
     Leave(Result<Vec<Result<(), ErrorCode>>, ErrorCode>),
     /// Per partition, in the order of the request. Of `Pend` too.
     Commit(Vec<Result<(), ErrorCode>>),
+    /// The version for the next copy, and the outcomes as in `Commit`. None: the request's version is outdated.
+    Mirrored(u64, Option<Vec<Result<(), ErrorCode>>>),
     Ended,
     Fetch(Result<Vec<Fetched>, ErrorCode>),
     Describe(Described),
@@ -339,7 +342,7 @@ impl Request {
             Request::Sync(r) => &r.group,
             Request::Heartbeat(r) => &r.group,
             Request::Leave(r) => &r.group,
-            Request::Commit(r) | Request::MirrorOffsets(r) => &r.group,
+            Request::Commit(r) | Request::MirrorOffsets(r, _) => &r.group,
             Request::Pend(r) => &r.commit.group,
             Request::Fetch(r) => &r.group,
             Request::ConsumerHeartbeat(r) => &r.group,
@@ -363,7 +366,7 @@ impl Request {
             | Request::ShareHeartbeat(_)
             | Request::ConsumerHeartbeat(_) => true,
             Request::Commit(_)
-            | Request::MirrorOffsets(_)
+            | Request::MirrorOffsets(..)
             | Request::Pend(_)
             | Request::End(_)
             | Request::Fetch(_)
@@ -383,7 +386,7 @@ impl Request {
             Request::Sync(_) => Response::Sync(Err(code)),
             Request::Heartbeat(_) => Response::Heartbeat(Err(code)),
             Request::Leave(_) => Response::Leave(Err(code)),
-            Request::Commit(r) | Request::MirrorOffsets(r) => Response::Commit(vec![Err(code); r.offsets.len()]),
+            Request::Commit(r) | Request::MirrorOffsets(r, _) => Response::Commit(vec![Err(code); r.offsets.len()]),
             Request::Pend(r) => Response::Commit(vec![Err(code); r.commit.offsets.len()]),
             // Whoever asks goes on asking.
             Request::End(_) => Response::Commit(vec![Err(code)]),
@@ -414,7 +417,7 @@ impl Request {
                 Request::Join(r) => pairs(&r.protocols),
                 Request::Sync(r) => pairs(&r.assignments),
                 Request::Leave(r) => r.members.iter().map(|m| m.member.len() + 64).sum(),
-                Request::Commit(r) | Request::MirrorOffsets(r) | Request::Pend(Pend { commit: r, .. }) => {
+                Request::Commit(r) | Request::MirrorOffsets(r, _) | Request::Pend(Pend { commit: r, .. }) => {
                     r.offsets.iter().map(|o| o.topic.len() + o.metadata.len() + 64).sum()
                 }
                 Request::Fetch(r) => r.partitions.as_deref().map_or(0, names),
@@ -437,6 +440,7 @@ impl Response {
             Response::Sync(outcome) => outcome.as_ref().err().copied(),
             Response::Heartbeat(outcome) | Response::Delete(outcome) => outcome.as_ref().err().copied(),
             Response::Leave(outcome) | Response::DeleteOffsets(outcome) => outcome.as_ref().err().copied(),
+            Response::Mirrored(_, outcomes) => outcomes.as_ref()?.first()?.err(),
             Response::Commit(outcomes) => outcomes.first().and_then(|outcome| outcome.as_ref().err().copied()),
             Response::Fetch(outcome) => outcome.as_ref().err().copied(),
             Response::Describe(described) => described.error,

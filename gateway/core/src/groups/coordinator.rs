@@ -209,7 +209,7 @@ impl Coordinator {
             Request::ShareHeartbeat(r) => r.epoch == super::JOIN_EPOCH,
             Request::ShareDescribe { create, .. } => *create,
             Request::Join(r) => r.who.member.is_empty(),
-            Request::Commit(r) | Request::MirrorOffsets(r) => r.generation < 0,
+            Request::Commit(r) | Request::MirrorOffsets(r, _) => r.generation < 0,
             Request::ConsumerHeartbeat(r) => r.epoch == super::JOIN_EPOCH,
             _ => false,
         };

@@ -16,6 +16,8 @@ pub struct Group {
     pub offsets: Offsets,
     /// When the coordinator looks at it next, if nothing happens before.
     pub armed: Option<Time>,
+    /// Orders the copies of mirrored offsets. Not stored.
+    pub mirror_version: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -32,6 +34,7 @@ impl Group {
             kind: Kind::Classic(Classic::new(name, wall)),
             offsets: Offsets::default(),
             armed: None,
+            mirror_version: None,
         }
     }
 
@@ -187,7 +190,7 @@ impl Group {
                 Ok(()) => self.offsets.commit(cx, &self.name, &r),
                 Err(code) => vec![Err(code); r.offsets.len()],
             }),
-            Request::MirrorOffsets(r) => Response::Commit(self.mirror_offsets(cx, &r)),
+            Request::MirrorOffsets(r, version) => self.mirror_offsets(cx, &r, version),
             Request::Fetch(r) => {
                 let allowed = match (&self.kind, &r.member) {
                     (Kind::Consumer(consumer), Some((member, epoch))) => consumer.check_fetch(member, *epoch),

@@ -2,7 +2,7 @@
 
 use esker_types::{AllRules, ErrorCode, Offset, Rule, Rules};
 
-use super::api::{Commit, CommitOffset};
+use super::api::{Commit, CommitOffset, Response};
 use super::group::Group;
 use super::out::Cx;
 use super::record::OffsetValue;
@@ -22,14 +22,24 @@ pub fn may_mirror<R: Rules>(held_is_mirrored: Option<bool>) -> bool {
 
 impl Group {
     /// `Precondition` for a partition in which the group has committed an offset of its own.
-    pub fn mirror_offsets(&mut self, cx: &mut Cx<'_>, commit: &Commit) -> Vec<Result<(), ErrorCode>> {
-        if !self.is_empty() {
-            return vec![Err(ErrorCode::GroupNotEmpty); commit.offsets.len()];
+    ///
+    /// A lower offset can be a rewind at the source or a delayed request, so only `expected` can order two copies. The mirror got
+    /// it before it read the source. If it is still the group's version, every stored offset was read earlier.
+    pub fn mirror_offsets(&mut self, cx: &mut Cx<'_>, commit: &Commit, expected: Option<u64>) -> Response {
+        let allowed = if self.is_empty() { self.check_commit(cx, commit) } else { Err(ErrorCode::GroupNotEmpty) };
+        if let Err(code) = allowed {
+            return Response::Commit(vec![Err(code); commit.offsets.len()]);
         }
-        if let Err(code) = self.check_commit(cx, commit) {
-            return vec![Err(code); commit.offsets.len()];
+        // The time only keeps the versions of two coordinators apart.
+        let version = *self.mirror_version.get_or_insert((cx.wall.cast_unsigned() << 20) + 1);
+        if expected.is_some_and(|expected| expected != version) && !self.offsets.is_empty() {
+            return Response::Mirrored(version, None);
         }
-        commit.offsets.iter().map(|at| self.mirror_offset(cx, at)).collect()
+        let outcomes: Vec<_> = commit.offsets.iter().map(|at| self.mirror_offset(cx, at)).collect();
+        // An unchanged offset counts too: the source may have had another one meanwhile.
+        let version = version.wrapping_add(u64::from(outcomes.iter().any(Result::is_ok)));
+        self.mirror_version = Some(version);
+        Response::Mirrored(version, Some(outcomes))
     }
 
     fn mirror_offset(&mut self, cx: &mut Cx<'_>, at: &CommitOffset) -> Result<(), ErrorCode> {

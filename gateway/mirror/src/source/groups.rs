@@ -1,6 +1,6 @@
 //! Consumer groups and their committed offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use esker_kafka::{code, find_coordinator, list_groups, offset_commit, offset_fetch};
 use esker_types::Offset;
@@ -69,18 +69,18 @@ impl Source {
         address(&found.host, found.port).ok_or_else(|| SourceError::rejected(what(), code::COORDINATOR_NOT_AVAILABLE))
     }
 
-    /// The stable offsets of a group, and whether an open transaction hides others.
-    pub async fn committed(&self, group: &SourceGroup) -> Result<(Committed, bool), SourceError> {
+    /// The stable offsets of a group, and the topics in which an open transaction hides others.
+    pub async fn committed(&self, group: &SourceGroup) -> Result<(Committed, BTreeSet<String>), SourceError> {
         let what = || format!("OffsetFetch of group {}", printable(&group.name));
         let group_id = group.name.clone();
         let request = offset_fetch::Request { group_id, topics: None, require_stable: true, groups: Vec::new() };
         let response = self.call(&group.coordinator, request).await?;
         accepted(response.error_code, None, what)?;
-        let (mut committed, mut unstable) = (Committed::new(), false);
+        let (mut committed, mut unstable) = (Committed::new(), BTreeSet::new());
         for topic in response.topics.into_iter().filter(|topic| crate::names::is_topic_name(&topic.name)) {
             for partition in topic.partitions {
                 if partition.error_code == code::UNSTABLE_OFFSET_COMMIT {
-                    unstable = true;
+                    unstable.insert(topic.name.clone());
                     continue;
                 }
                 accepted(partition.error_code, None, what)?;

@@ -1,10 +1,11 @@
 //! Committed offsets of consumer groups. The target clamps them, and never lets them replace a commit of its own (M7).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use esker_client::ErrorCode;
 use esker_client::native::{MirrorOffset, MirrorState};
+use esker_types::Offset;
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, sleep};
 
@@ -17,26 +18,49 @@ const GROUPS_IN_FLIGHT: usize = 8;
 /// Unchanged offsets are sent again this often, in case the target has expired or deleted them.
 const RESEND_INTERVAL: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a promotion waits for a coordinator. Producers wait meanwhile.
+const COORDINATOR_WAIT: Duration = Duration::from_secs(10);
+/// How often a group is read again because another process has copied it.
+const ATTEMPTS_MAX: usize = 10;
 
 #[derive(Default)]
 pub struct GroupSync {
-    /// By group: the offsets that need not be sent again.
-    settled: BTreeMap<String, Committed>,
+    known: BTreeMap<String, Known>,
     since: Option<Instant>,
-    /// The ids of the target's topics, to which `settled` refers.
+    /// The ids of the target's topics, to which `known` refers.
     topic_ids: Vec<Vec<u8>>,
+}
+
+/// What the previous copy of a group has left.
+#[derive(Default)]
+struct Known {
+    /// Of the target's last response.
+    version: u64,
+    /// The offsets that need not be sent again.
+    settled: Committed,
 }
 
 /// The outcome for one group.
 #[derive(Default)]
 struct Copied {
-    settled: Committed,
     /// Offsets beyond the mirrored records.
     clamped: usize,
     /// Partitions for which the group has committed on the target.
     local: usize,
+    /// Those of them in which the group has gone further at the source.
+    behind: usize,
     /// An open transaction at the source hides an offset.
     unstable: bool,
+    /// Topics for which the group has offsets that are not copied.
+    other_topics: BTreeSet<String>,
+}
+
+#[derive(Default)]
+struct Round {
+    problems: Vec<String>,
+    has_retriable: bool,
+    /// Groups without members whose offsets an open transaction hides.
+    unstable: Vec<String>,
 }
 
 impl GroupSync {
@@ -44,39 +68,61 @@ impl GroupSync {
         let topics = with_offsets(mirror, mirror.topics().await?);
         let topic_ids: Vec<Vec<u8>> = topics.values().map(|topic| topic.on_target.id.clone()).collect();
         if self.topic_ids != topic_ids || self.since.is_none_or(|since| since.elapsed() > RESEND_INTERVAL) {
-            *self = Self { settled: BTreeMap::new(), since: Some(Instant::now()), topic_ids };
+            *self = Self { known: BTreeMap::new(), since: Some(Instant::now()), topic_ids };
         }
-        self.copy(mirror, &topics).await
+        Ok(self.copy(mirror, &topics).await.problems)
     }
 
-    /// Copies the offsets of all groups for some topics.
-    pub async fn once(mirror: &Mirror, topics: &[Topic]) -> Result<Vec<String>> {
-        Self::default().copy(mirror, &with_offsets(mirror, topics.to_vec())).await
+    /// Copies the offsets of all groups for some topics, and outlasts a change of coordinator. Returns the problems.
+    pub async fn once(mirror: &Mirror, topics: &[Topic]) -> Vec<String> {
+        let (mut sync, topics, started) = (Self::default(), with_offsets(mirror, topics.to_vec()), Instant::now());
+        loop {
+            let Round { mut problems, has_retriable, unstable } = sync.copy(mirror, &topics).await;
+            if !has_retriable || started.elapsed() > COORDINATOR_WAIT {
+                let held = |name: &String| format!("group {name}: an open transaction at the source holds its offsets");
+                problems.extend(unstable.iter().map(held));
+                return problems;
+            }
+            sleep(POLL_INTERVAL).await;
+            // If this fails, so does the next attempt.
+            let _ = mirror.source.refresh().await;
+        }
     }
 
-    async fn copy(&mut self, mirror: &Mirror, topics: &BTreeMap<String, Topic>) -> Result<Vec<String>> {
+    async fn copy(&mut self, mirror: &Mirror, topics: &BTreeMap<String, Topic>) -> Round {
+        let mut round = Round::default();
         if topics.is_empty() {
-            return Ok(Vec::new());
+            return round;
         }
         let (mut groups, failure) = mirror.source.groups().await;
         groups.retain(|group| mirror.config.names.has_group(&group.name) && has_offsets(group));
-        let mut problems: Vec<String> = failure.map(|error| Error::from(error).to_string()).into_iter().collect();
-        let mut before = std::mem::take(&mut self.settled);
+        if let Some(error) = failure {
+            round.has_retriable = error.retriable();
+            round.problems.push(Error::from(error).to_string());
+        }
+        let mut before = std::mem::take(&mut self.known);
         let mut steps = Vec::new();
         for group in groups {
-            let settled = before.remove(&group.name).unwrap_or_default();
-            steps.push(async move { (copy_group(mirror, topics, &group, &settled).await, group.name) });
+            let mut known = before.remove(&group.name).unwrap_or_default();
+            steps.push(async move { (copy_group(mirror, topics, &group, &mut known).await, group, known) });
         }
         let outcomes: Vec<_> = stream::iter(steps).buffer_unordered(GROUPS_IN_FLIGHT).collect().await;
-        for (outcome, name) in outcomes {
+        for (outcome, group, known) in outcomes {
             match outcome {
-                Ok(copied) => drop(self.settled.insert(name, copied.settled)),
+                Ok(copied) => {
+                    round.problems.extend((copied.behind > 0).then(|| behind(mirror, &group.name)));
+                    round.unstable.extend((copied.unstable && !group.has_members).then(|| printable(&group.name)));
+                    self.known.insert(group.name, known);
+                }
                 // The group has moved.
                 Err(Error::Target(error)) if error.code() == Some(ErrorCode::GroupNotEmpty) => {}
-                Err(error) => problems.push(format!("group {}: {error}", printable(&name))),
+                Err(error) => {
+                    round.has_retriable |= error.retriable();
+                    round.problems.push(format!("group {}: {error}", printable(&group.name)));
+                }
             }
         }
-        Ok(problems)
+        round
     }
 }
 
@@ -101,27 +147,38 @@ impl Mirror {
                         found.protocol_type
                     )));
                 }
-                match found.has_members {
-                    true => Ok(None),
-                    false => copy_group(self, &topics, &found, &Committed::new()).await.map(Some),
+                if found.has_members {
+                    return Ok(None);
                 }
+                let mut known = Known::default();
+                let copied = copy_group(self, &topics, &found, &mut known).await?;
+                Ok(Some((copied, known.settled.len())))
             };
             let waiting = match Retry::run(&self.source, attempt).await? {
                 None => "its consumers at the source to stop".to_owned(),
-                Some(Copied { unstable: true, .. }) => {
+                Some((Copied { unstable: true, .. }, _)) => {
                     "an open transaction at the source that holds its offsets".to_owned()
                 }
-                Some(Copied { clamped: 1.., .. }) => "the mirror to copy the records that it has consumed".to_owned(),
-                Some(Copied { settled, .. }) if settled.is_empty() => {
+                Some((Copied { behind: 1.., .. }, _)) => return Err(Error::Rejected(behind(self, group))),
+                Some((Copied { clamped: 1.., .. }, _)) => {
+                    "the mirror to copy the records that it has consumed".to_owned()
+                }
+                Some((_, 0)) => {
                     return Err(Error::Rejected(format!("group {group} has no committed offsets on a mirror topic")));
                 }
-                Some(Copied { settled, local, .. }) => {
+                Some((Copied { local, other_topics, .. }, settled)) => {
+                    if !other_topics.is_empty() {
+                        let names = Vec::from_iter(other_topics).join(", ");
+                        progress(&format!(
+                            "warning: {group} also has offsets for topics that are not mirrored: {names}"
+                        ));
+                    }
                     if local > 0 {
                         progress(&format!(
                             "{local} partitions keep the offsets that {group} has committed on the target"
                         ));
                     }
-                    return Ok(settled.len() - local);
+                    return Ok(settled - local);
                 }
             };
             if started.elapsed() >= wait {
@@ -149,34 +206,70 @@ fn with_offsets(mirror: &Mirror, topics: Vec<Topic>) -> BTreeMap<String, Topic> 
     usable.map(|topic| (topic.at_source.clone(), topic)).collect()
 }
 
+fn behind(mirror: &Mirror, group: &str) -> String {
+    let name = printable(&mirror.config.names.on_target(group));
+    format!(
+        "group {name} has committed offsets on the target that are behind those at the source, and the mirror never \
+         replaces them: to continue at the source's offsets, run `esker group delete {name}`"
+    )
+}
+
 async fn copy_group(
     mirror: &Mirror,
     topics: &BTreeMap<String, Topic>,
     group: &SourceGroup,
-    settled: &Committed,
+    known: &mut Known,
 ) -> Result<Copied> {
+    for _ in 0..ATTEMPTS_MAX {
+        if let Some(copied) = try_copy_group(mirror, topics, group, known).await? {
+            return Ok(copied);
+        }
+    }
+    let reason = "other mirror processes keep copying the same group".to_owned();
+    Err(esker_client::Error::Interrupted { what: "mirror offsets", reason, may_have_applied: false }.into())
+}
+
+/// None: another process may have copied newer offsets.
+async fn try_copy_group(
+    mirror: &Mirror,
+    topics: &BTreeMap<String, Topic>,
+    group: &SourceGroup,
+    known: &mut Known,
+) -> Result<Option<Copied>> {
     let (committed, unstable) = mirror.source.committed(group).await?;
-    let mut copied = Copied { unstable, ..Copied::default() };
-    let (mut changed, mut offsets) = (Vec::new(), Vec::new());
+    let mut copied = Copied { unstable: unstable.iter().any(|topic| topics.contains_key(topic)), ..Copied::default() };
+    let (before, mut changed, mut offsets) = (std::mem::take(&mut known.settled), Vec::new(), Vec::new());
     for (partition, value) in committed {
-        let Some(topic) = topics.get(&partition.0) else { continue };
+        let Some(topic) = topics.get(&partition.0) else {
+            copied.other_topics.insert(partition.0);
+            continue;
+        };
         if partition.1 >= topic.partitions() {
             copied.clamped += usize::from(topic.is_copied());
-        } else if settled.get(&partition) == Some(&value) {
-            copied.settled.insert(partition, value);
+        } else if before.get(&partition) == Some(&value) {
+            known.settled.insert(partition, value);
         } else {
             offsets.push(MirrorOffset::new(topic.name(), partition.1, value.0, &value.1));
-            changed.push((partition, value, topic.is_copied()));
+            changed.push((partition, value, topic));
         }
     }
-    let stored = mirror.admin().mirror_offsets(&mirror.config.names.on_target(&group.name), offsets).await?;
-    for ((partition, value, can_grow), stored) in changed.into_iter().zip(stored) {
+    let (admin, name) = (mirror.admin(), mirror.config.names.on_target(&group.name));
+    let Some(stored) = admin.mirror_offsets_in_order(&name, offsets, &mut known.version).await? else {
+        known.settled.clear();
+        return Ok(None);
+    };
+    let local = if stored.contains(&None) { admin.describe_group(&name).await?.offsets } else { Vec::new() };
+    let local: BTreeMap<(&str, u32), Offset> =
+        local.iter().map(|at| ((at.topic.as_str(), at.partition.cast_unsigned()), at.offset)).collect();
+    for ((partition, value, topic), stored) in changed.into_iter().zip(stored) {
         copied.local += usize::from(stored.is_none());
-        if can_grow && stored.is_some_and(|stored| stored < value.0) {
-            copied.clamped += 1;
-        } else {
-            copied.settled.insert(partition, value);
+        let held = stored.or_else(|| local.get(&(topic.name(), partition.1)).copied());
+        // After the promotion, the source's offsets above the target's refer to other records.
+        match (topic.is_copied() && held.is_some_and(|held| held < value.0), stored) {
+            (true, Some(_)) => copied.clamped += 1,
+            (true, None) => copied.behind += 1,
+            (false, _) => drop(known.settled.insert(partition, value)),
         }
     }
-    Ok(copied)
+    Ok(Some(copied))
 }

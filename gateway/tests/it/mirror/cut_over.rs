@@ -104,6 +104,38 @@ async fn mirrored_offsets_are_clamped_and_never_replace_a_local_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_copy_of_offsets_does_not_replace_a_newer_one() {
+    let (_world, client) = cluster("", &[]).await;
+    append(&client, 10, &[plain(9, &["a"])], &[]).await;
+    let admin = client.admin();
+    let is_stored = async |offset, version: &mut u64| {
+        let offsets = vec![MirrorOffset::new(TOPIC, 0, offset, "")];
+        within(admin.mirror_offsets_in_order("billing", offsets, version)).await.expect("a response").is_some()
+    };
+    // A request that the client has repeated can be outdated by its own first attempt.
+    let copy = async |offset, version: &mut u64| {
+        while !is_stored(offset, version).await {}
+    };
+    let stored = async || within(admin.describe_group("billing")).await.expect("described").offsets[0].offset;
+    let (mut service, mut command) = (0, 0);
+    copy(2, &mut service).await;
+
+    // The service reads 5 at the source, and a command then reads and copies 8.
+    copy(8, &mut command).await;
+    assert!(!is_stored(5, &mut service).await);
+    assert!(!is_stored(5, &mut 0).await, "a process that has just started");
+    assert_eq!(stored().await, 8);
+
+    // The service reads 9. The group is reset to 8, and a command confirms that offset.
+    copy(8, &mut command).await;
+    assert!(!is_stored(9, &mut service).await);
+    assert_eq!(stored().await, 8);
+
+    copy(1, &mut service).await;
+    assert_eq!(stored().await, 1, "a rewind at the source is copied");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mirrors_need_cluster_version_10() {
     let mut world = World::new_with(1, SINGLE, |init| init.version = 9).await;
     let admin = start_gateways(&mut world, "", 1).await.admin();

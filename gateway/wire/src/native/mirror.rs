@@ -216,6 +216,10 @@ pub struct MirrorOffsets {
     pub group: String,
     #[prost(message, repeated, tag = "2")]
     pub offsets: Vec<MirrorOffset>,
+    /// The `version` of a response that arrived before these offsets were read at the source, or 0 without one. None: store
+    /// them even if another copy is newer.
+    #[prost(uint64, optional, tag = "3")]
+    pub version: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -238,6 +242,12 @@ pub struct MirroredOffsets {
     /// committed an offset of its own in this cluster, which stays.
     #[prost(sint64, repeated, tag = "1")]
     pub stored: Vec<i64>,
+    /// Changes with each copy into this group, and with its coordinator.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Nothing was stored, because the request has another version. Read the source again, and send this version.
+    #[prost(bool, tag = "3")]
+    pub outdated: bool,
 }
 
 impl MirrorSource {

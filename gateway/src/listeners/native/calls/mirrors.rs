@@ -20,8 +20,6 @@ pub async fn create(caller: Caller<'_>, request: CreateMirror, client_id: &str) 
 }
 
 pub async fn copy_offsets(caller: Caller<'_>, request: MirrorOffsets) -> Result<MirroredOffsets, ErrorInfo> {
-    let stored = mirrors::copy_offsets(caller, &request.group, request.offsets).await;
-    let mut response = MirroredOffsets::default();
-    response.stored = stored.map_err(|refusal| failed(caller, &request.group, refusal))?;
-    Ok(response)
+    let copied = mirrors::copy_offsets(caller, &request.group, request.offsets, request.version).await;
+    copied.map_err(|refusal| failed(caller, &request.group, refusal))
 }
