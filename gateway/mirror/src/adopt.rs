@@ -69,7 +69,7 @@ impl Mirror {
             let reason = match self.history(&topic.name, &route, here.end).await? {
                 _ if here.last_stable < here.end => "has an open transaction".to_owned(),
                 _ if here.end > source_end => format!("ends at offset {}, and the source at {source_end}", here.end),
-                History::Continues => continue,
+                History::Continues | History::Empty => continue,
                 History::Unverifiable => {
                     "cannot be compared, because the source no longer has its last record".to_owned()
                 }

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use crate::continuity::DIVERGED_EARLIER;
 use crate::error::{Error, Result};
 use crate::fence;
 use crate::membership::Membership;
@@ -99,6 +100,9 @@ impl Mirror {
                 (topic.name(), layout.topics.get(&topic.at_source).map_or(0, |found| found.partitions()));
             if topic.is_copied() {
                 return Err(Error::Rejected(format!("{name} is not promoted, so the source has all its records")));
+            }
+            if !topic.diverged.is_empty() {
+                return Err(Error::Rejected(format!("cannot copy {name} back: {DIVERGED_EARLIER}")));
             }
             if topic.partitions() > there {
                 let count = topic.partitions();

@@ -1,20 +1,26 @@
 //! Whether the source still has the history that the target copied (M6).
 
+use esker_client::native::{MirrorChange, MirrorSource, MirrorState};
 use esker_gateway_core::mirror::{Continuity, continuity};
 use esker_kafka::code;
 use esker_types::{AllRules, Offset};
 use esker_wire::batch::DecodeLimits;
 
+use crate::diverged::{Diverged, stored};
 use crate::error::{Error, Result};
-use crate::mirror::Mirror;
+use crate::mirror::{Mirror, Topic};
 use crate::source::{Bound, Route, SourceError};
 
 /// Starts every reason that no retry can remove.
 pub const DIVERGED: &str = "the source has diverged";
+/// The reason of such a stop after its details are lost.
+pub const DIVERGED_EARLIER: &str = "the source has diverged, as an earlier comparison showed";
 
 pub enum History {
-    /// The last records are equal, or the target has none.
+    /// The last records are equal.
     Continues,
+    /// The target has no record to compare.
+    Empty,
     /// The source no longer has the target's last record.
     Unverifiable,
     Diverged(String),
@@ -31,10 +37,10 @@ impl Mirror {
     pub(crate) async fn history(&self, topic: &str, route: &Route, end: Offset) -> Result<History> {
         let damaged = |error| Error::Rejected(format!("cannot compare the last record of {route}: {error}"));
         let Some(batch) = self.target.last_batch(topic, route.partition.cast_unsigned(), end).await? else {
-            return Ok(History::Continues);
+            return Ok(History::Empty);
         };
         let last = batch.records(DecodeLimits::default()).map_err(damaged)?.last().transpose().map_err(damaged)?;
-        let Some(last) = last else { return Ok(History::Continues) };
+        let Some(last) = last else { return Ok(History::Empty) };
         let log = match self.source.fetch_one(route, last.offset, 1).await {
             Err(error) if error.code() == Some(code::OFFSET_OUT_OF_RANGE) => {
                 return Ok(match self.out_of_range(route, last.offset).await? {
@@ -66,6 +72,27 @@ impl Mirror {
                 _ => return Err(not_yet(route).into()),
             },
         })
+    }
+
+    /// `topic` as the target has it now. None if it was deleted or has another source.
+    pub(crate) async fn reread(&self, topic: &Topic) -> Result<Option<Topic>> {
+        let found = self.admin().mirror(topic.name()).await?.map(|found| Topic::new(&topic.at_source, found));
+        Ok(found.filter(|found| found.is_same(topic)))
+    }
+
+    /// Adds a partition to the list or removes it. A concurrent change can undo that, so a stopped partition repeats it.
+    pub(crate) async fn set_diverged(&self, topic: &Topic, index: u32, has_diverged: bool) -> Result<()> {
+        // The source cannot be set in another state.
+        let current = self.reread(topic).await?.filter(|current| current.state() == MirrorState::Following);
+        let Some(Topic { on_target, diverged: Diverged::Listed(mut listed), .. }) = current else { return Ok(()) };
+        let has_changed = if has_diverged { listed.insert(index) } else { listed.remove(&index) };
+        if has_changed {
+            let source = MirrorSource::new(stored(&on_target.source.cluster_id, &listed), &on_target.source.topic_id);
+            let change =
+                MirrorChange::new(&on_target.name, &on_target.id, MirrorState::Following, MirrorState::Following);
+            self.admin().set_mirror(vec![change.with_source(source)]).await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn out_of_range(&self, route: &Route, offset: Offset) -> Result<OutOfRange> {

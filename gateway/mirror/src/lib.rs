@@ -9,6 +9,7 @@ mod check;
 mod config;
 mod continuity;
 mod copy;
+mod diverged;
 mod error;
 mod fence;
 mod membership;

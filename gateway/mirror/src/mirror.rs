@@ -9,6 +9,7 @@ use esker_client::{Admin, Client};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::config::Config;
+use crate::diverged::Diverged;
 use crate::error::{Error, Result};
 use crate::names::{matches, matches_any};
 use crate::source::{Layout, Source};
@@ -32,6 +33,7 @@ pub struct Mirror {
 pub struct Topic {
     pub at_source: String,
     pub on_target: MirrorTopic,
+    pub diverged: Diverged,
 }
 
 impl Mirror {
@@ -51,7 +53,8 @@ impl Mirror {
     pub(crate) async fn topics(&self) -> Result<Vec<Topic>> {
         let topics = self.admin().list_mirrors().await?.into_iter().filter(|topic| topic.state() != MirrorState::None);
         let selected = topics.filter_map(|on_target| {
-            Some(Topic { at_source: self.config.names.topic_at_source(&on_target.name)?.to_owned(), on_target })
+            let at_source = self.config.names.topic_at_source(&on_target.name)?.to_owned();
+            Some(Topic::new(&at_source, on_target))
         });
         Ok(selected.collect())
     }
@@ -95,6 +98,16 @@ impl Mirror {
 }
 
 impl Topic {
+    pub fn new(at_source: &str, mut on_target: MirrorTopic) -> Self {
+        let diverged = Diverged::take_from(&mut on_target.source.cluster_id);
+        Self { at_source: at_source.to_owned(), on_target, diverged }
+    }
+
+    /// Whether both are the same topic of the target, with the same source.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.on_target.id == other.on_target.id && self.on_target.source == other.on_target.source
+    }
+
     pub fn name(&self) -> &str {
         &self.on_target.name
     }

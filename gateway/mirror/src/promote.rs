@@ -10,6 +10,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::AclMode;
+use crate::continuity::DIVERGED_EARLIER;
 use crate::error::{Error, Result};
 use crate::fence;
 use crate::mirror::{Mirror, Progress, Topic, at_source, describe, on_target};
@@ -189,6 +190,12 @@ impl Mirror {
         let layout = self.source.layout();
         for topic in topics {
             topic.check_source(&layout)?;
+            if !topic.diverged.is_empty() {
+                let name = topic.name();
+                return Err(Error::Rejected(format!(
+                    "cannot promote: a partition of {name} has stopped: {DIVERGED_EARLIER}; `esker mirror failover` keeps the copy"
+                )));
+            }
             let (name, here, there) = (topic.name(), topic.partitions(), layout.topics[&topic.at_source].partitions());
             if here != there {
                 return Err(Error::Rejected(format!(

@@ -71,11 +71,7 @@ impl Mirror {
                 Ok((topics, wanted)) => {
                     let mut running = running.lock();
                     running.retain(|key, task| {
-                        let is_same = |topic: &Arc<Topic>| {
-                            let (now, then) = (&topic.on_target, &task.topic.on_target);
-                            now.id == then.id && now.source == then.source
-                        };
-                        wanted.contains(key) && topics.get(&key.0).is_some_and(is_same)
+                        wanted.contains(key) && topics.get(&key.0).is_some_and(|topic| topic.is_same(&task.topic))
                     });
                     for key in wanted {
                         let Some(topic) = topics.get(&key.0).filter(|_| !running.contains_key(&key)) else { continue };

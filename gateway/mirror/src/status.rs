@@ -10,6 +10,7 @@ use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+use crate::continuity::{DIVERGED, DIVERGED_EARLIER};
 use crate::copy::TimeLeft;
 use crate::error::{Error, Result};
 use crate::mirror::{Mirror, Topic, at_source, describe, now_ms, on_target};
@@ -74,7 +75,12 @@ impl PartitionStatus {
     fn new(topic: &Topic, partition: u32, target: &MirrorPartition, source: Option<(Offset, Offset)>) -> Self {
         let (start, source_end) = source.map_or((0, target.source_end), |(start, end)| (start, Some(end)));
         let is_unattended = target.reported_ms_ago.is_some_and(|ms| ms > UNREPORTED_MS);
+        // The leader's copy of the reason does not survive its restart.
+        let has_diverged = topic.diverged.lists(partition)
+            || (topic.diverged.may_include(partition) && target.reported_ms_ago.is_none());
         let stopped = match is_unattended {
+            _ if target.stopped.starts_with(DIVERGED) => Some(target.stopped.clone()),
+            _ if has_diverged => Some(DIVERGED_EARLIER.to_owned()),
             true => Some("no process is copying it: start `esker mirror run`".to_owned()),
             false => Some(target.stopped.clone()).filter(|reason| !reason.is_empty()),
         };
@@ -99,8 +105,7 @@ pub async fn last_known_status(admin: &Admin, patterns: &[String]) -> Result<Vec
     if let Some(pattern) = patterns.iter().find(|pattern| !mirrors.iter().any(|topic| matches(pattern, &topic.name))) {
         return Err(Error::Rejected(format!("no mirror topic matches {pattern:?}; `esker mirror status` lists them")));
     }
-    let topics: Vec<Topic> =
-        mirrors.into_iter().map(|on_target| Topic { at_source: String::new(), on_target }).collect();
+    let topics: Vec<Topic> = mirrors.into_iter().map(|on_target| Topic::new("", on_target)).collect();
     assemble(admin, &topics, Vec::new()).await
 }
 

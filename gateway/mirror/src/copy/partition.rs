@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::fetcher::{Fetcher, Need};
 use super::metrics::{Metrics, Position};
-use crate::continuity::{DIVERGED, History, OutOfRange};
+use crate::continuity::{DIVERGED, DIVERGED_EARLIER, History, OutOfRange};
 use crate::error::{Error, Result};
 use crate::mirror::{Mirror, Topic, now_ms};
 use crate::source::{Fetched, Route, SourceError};
@@ -43,6 +43,8 @@ pub struct Shared {
     fetcher: Arc<Fetcher>,
     opens: Semaphore,
     comparisons: Semaphore,
+    /// Held while a topic's list of diverged partitions is read and written.
+    listing: tokio::sync::Mutex<()>,
 }
 
 pub struct Copier {
@@ -91,6 +93,7 @@ impl Shared {
             fetcher,
             opens: Semaphore::new(OPENS_IN_FLIGHT),
             comparisons: Semaphore::new(COMPARISONS_IN_FLIGHT),
+            listing: tokio::sync::Mutex::default(),
         })
     }
 }
@@ -136,7 +139,6 @@ impl Copier {
                     tracing::warn!(topic, partition, reason, "copying has stopped");
                 }
                 Box::pin(self.stay_stopped(&reason)).await;
-                // The comparison is not repeated: it would pass once the source's retention has removed the evidence.
                 if is_final {
                     loop {
                         Box::pin(self.stay_stopped(&reason)).await;
@@ -157,6 +159,10 @@ impl Copier {
         if !self.is_report_due(reported) {
             return sleep_until(until).await;
         }
+        let listed = if reason.starts_with(DIVERGED) { self.set_diverged(true).await } else { Ok(()) };
+        if let Err(error) = &listed {
+            tracing::debug!(topic = self.topic.name(), partition = self.index, %error, "cannot record the divergence");
+        }
         let report = async {
             let mut writer = self.open().await?;
             let mut request = MirrorAppend::new(writer.opened().end, writer.opened().end);
@@ -166,8 +172,14 @@ impl Copier {
             writer.acked().await
         };
         let outcome = timeout(APPEND_TIMEOUT, report).await;
-        self.reported_stop = matches!(outcome, Ok(Ok(_))).then(|| (reason.to_owned(), Instant::now()));
+        self.reported_stop =
+            matches!((listed, outcome), (Ok(()), Ok(Ok(_)))).then(|| (reason.to_owned(), Instant::now()));
         sleep_until(until).await;
+    }
+
+    async fn set_diverged(&self, has_diverged: bool) -> Result<()> {
+        let _turn = self.shared.listing.lock().await;
+        self.shared.mirror.set_diverged(&self.topic, self.index, has_diverged).await
     }
 
     fn is_report_due(&self, reported: Option<Instant>) -> bool {
@@ -191,11 +203,19 @@ impl Copier {
         self.position.lock().copied = opened.end;
         match mirror.history(self.topic.name(), &route, opened.end).await? {
             History::Diverged(reason) => return Err(Error::Rejected(reason)),
-            // An earlier process saw the evidence.
-            History::Unverifiable if opened.stopped.starts_with(DIVERGED) => {
-                return Err(Error::Rejected(opened.stopped));
+            // The source has the copied records again.
+            History::Continues if self.topic.diverged.lists(self.index) => self.set_diverged(false).await?,
+            History::Continues => {}
+            History::Empty if opened.end == 0 => {}
+            // An earlier process may have seen the evidence.
+            History::Empty | History::Unverifiable => {
+                if opened.stopped.starts_with(DIVERGED) {
+                    return Err(Error::Rejected(opened.stopped));
+                }
+                if mirror.reread(&self.topic).await?.is_some_and(|topic| topic.diverged.may_include(self.index)) {
+                    return Err(Error::Rejected(DIVERGED_EARLIER.to_owned()));
+                }
             }
-            History::Continues | History::Unverifiable => {}
         }
         Ok(Session {
             route,

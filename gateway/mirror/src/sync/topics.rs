@@ -120,7 +120,7 @@ impl TopicSync {
             }
             Err(error) => return Err(error.into()),
         }
-        let topic = admin.mirror(&on_target).await?.map(|on_target| Topic { at_source: name.to_owned(), on_target });
+        let topic = admin.mirror(&on_target).await?.map(|on_target| Topic::new(name, on_target));
         match topic.filter(Topic::is_copied) {
             Some(topic) => self.update(mirror, layout, &topic, configs).await,
             None => Ok(()),

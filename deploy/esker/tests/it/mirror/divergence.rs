@@ -13,7 +13,7 @@ fn copy_directory(from: &Path, to: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_truncated_rewritten_or_recreated_source_stops_only_its_partitions() {
-    let (mut source, target) = tokio::join!(Side::start(&[]), Side::start(&[]));
+    let (mut source, mut target) = tokio::join!(Side::start(&[]), Side::start(&[]));
     let topics = ["healthy", "recreated", "rewritten", "truncated"];
     let old = source.client().await;
     for topic in topics {
@@ -46,7 +46,7 @@ async fn a_truncated_rewritten_or_recreated_source_stops_only_its_partitions() {
     source.ok(&["topic", "create", "recreated"]);
     produce(&old, "recreated", 0, Compression::None, &["a", "b"]).await;
 
-    let mirror = target.mirror(file).await;
+    let mut mirror = target.mirror(file).await;
     await_metric(&mirror, "esker_mirror_partitions{state=\"stopped\"} 3");
     for reason in ["was recreated at the source", "another record at offset 2", "truncated to offset 1"] {
         target.eventually(&["mirror", "status"], reason);
@@ -59,6 +59,23 @@ async fn a_truncated_rewritten_or_recreated_source_stops_only_its_partitions() {
     }
     target.fails(&["mirror", "verify", file, "rewritten"], &["offset 1 have different keys"]);
     target.fails(&["mirror", "promote", file, "rewritten", "--producers-stopped"], &["has stopped", "diverged"]);
+
+    // The evidence expires, in one topic at the source and in the other on the target. Then mirror and target restart.
+    target.eventually(&["topic", "describe", "rewritten"], "(diverged partitions: 0)");
+    target.eventually(&["topic", "describe", "truncated"], "(diverged partitions: 0)");
+    mirror.stop().await.expect("stops by itself");
+    old.admin().delete_records("rewritten", 0, Some(3)).await.expect("deleted");
+    produce(&old, "truncated", 0, Compression::None, &["x", "y", "z"]).await;
+    new.admin().delete_records("truncated", 0, Some(3)).await.expect("deleted");
+    new.close().await;
+    target.broker.stop().await;
+    target.broker.restart().await;
+    target.fails(&["mirror", "status"], &["rewritten/0: the source has diverged", "truncated/0: the source has"]);
+    target.fails(&["mirror", "promote", file, "rewritten", "--producers-stopped"], &["has stopped", "diverged"]);
+    let mut mirror = target.mirror(file).await;
+    await_metric(&mirror, "esker_mirror_partitions{state=\"stopped\"} 3");
+    await_metric(&mirror, "esker_mirror_copied_records_total 0");
+    mirror.stop().await.expect("stops by itself");
 }
 
 #[tokio::test(flavor = "multi_thread")]
