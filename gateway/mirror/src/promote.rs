@@ -227,10 +227,9 @@ impl Mirror {
                 let layout = self.source.layout();
                 let is_confirmed = confirmed.as_ref().is_some_and(|known| std::sync::Arc::ptr_eq(known, &layout));
                 let fenced = options.producers_stopped || is_confirmed || self.is_fenced(topics).await?;
-                let stable = self.source.all_offsets(&partitions, Bound::LastStable).await?;
-                let high = self.source.all_offsets(&partitions, Bound::HighWatermark).await?;
+                let source = self.source.ends_to_drain(&partitions).await?;
                 let copied = describe(&self.admin(), on_target(topics)).await?;
-                let ends = stable.into_iter().zip(high).zip(copied);
+                let ends = source.into_iter().zip(copied);
                 let ends = ends.map(|((last_stable, high_watermark), copied)| Ends {
                     last_stable,
                     high_watermark,
@@ -248,7 +247,7 @@ impl Mirror {
             };
             *waiting = match (first(|e| e.last_stable < e.high_watermark), first(|e| e.copied != e.high_watermark)) {
                 _ if confirmed.is_none() => "the fence to reach every leader".to_owned(),
-                (Some(partition), _) => format!("an open transaction in {partition}"),
+                (Some(partition), _) => format!("an open transaction in {partition}, or its replication at the source"),
                 (None, Some(partition)) => format!("the mirror to copy the end of {partition}"),
                 (None, None) => "the source's producers to stop".to_owned(),
             };

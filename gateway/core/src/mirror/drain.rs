@@ -5,13 +5,14 @@ use std::time::Duration;
 use esker_types::Offset;
 use esker_types::rules::{Rule, Rules};
 
-/// How long the ends must stay unchanged: a request that was authorized before the fence may still be replicating.
+/// How long the ends must stay unchanged: a request that was authorized before the fence may still be queued at the leader.
 pub const QUIET: Duration = Duration::from_secs(2);
 
 /// One partition in both clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ends {
     pub last_stable: Offset,
+    /// Where the source's high watermark will stop: the end of its leader's log.
     pub high_watermark: Offset,
     /// The target's high watermark.
     pub copied: Offset,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use esker_client::{Fetched, Reader, Start};
+use esker_kafka::code;
 use esker_types::Offset;
 use esker_wire::batch::BatchBuilder;
 use futures_util::FutureExt;
@@ -15,7 +16,7 @@ use super::producer::Producer;
 use crate::error::{Error, Result};
 use crate::mirror::{Mirror, Topic};
 use crate::retry::Retry;
-use crate::source::Bound;
+use crate::source::{Bound, SourceError};
 use crate::verify::Pair;
 
 /// Offsets at the end of the source that are compared before copying continues.
@@ -102,7 +103,14 @@ impl Returner {
         let (source, topic) = (&self.mirror.source, &*self.topic);
         let turn = self.turns.acquire().await;
         topic.check_source(&source.layout())?;
+        // A batch of an earlier attempt can still wait for a follower. It must be compared, and not be sent again.
+        let pair = Pair { topic, index: self.index, compacted: false };
+        let log_end = self.mirror.source_offset(&pair, Bound::LogEnd).await?;
         let end = resume_at(&self.mirror, topic, self.index).await?;
+        if end < log_end {
+            let what = format!("the offsets from {end} to {log_end} are not replicated yet");
+            return Err(SourceError::rejected(what, code::OFFSET_NOT_AVAILABLE).into());
+        }
         let configs = Retry::run(source, || source.configs_of(&topic.at_source)).await?;
         drop(turn);
         let bytes_max = configs

@@ -84,7 +84,7 @@ impl Producer {
     async fn check_end(&self) -> Result<Route> {
         let attempt = || async {
             let route = self.source.layout().route(&self.topic, self.index)?;
-            Ok::<_, SourceError>((self.source.offset(&route, Bound::HighWatermark).await?, route))
+            Ok::<_, SourceError>((self.source.offset(&route, Bound::LogEnd).await?, route))
         };
         match Retry::run(&self.source, attempt).await? {
             (end, route) if end == self.end => Ok(route),

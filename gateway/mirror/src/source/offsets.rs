@@ -11,11 +11,17 @@ use super::error::{SourceError, accepted};
 use super::fetch::OFFSET_MAX;
 use super::layout::Route;
 
+const CONSUMER: i32 = -1;
+/// Kafka limits only a consumer to the high watermark. This id requires no other permission.
+const DEBUGGING_REPLICA: i32 = -2;
+
 #[derive(Clone, Copy, Debug)]
 pub enum Bound {
     LogStart,
     LastStable,
     HighWatermark,
+    /// Includes what the leader has not replicated yet. Esker returns its high watermark.
+    LogEnd,
     /// The first record at or after this time, in milliseconds. -1 if there is none.
     Time(i64),
 }
@@ -45,6 +51,15 @@ impl Source {
         self.offsets(partitions, bound).await.into_iter().collect()
     }
 
+    /// The last stable offset of each partition, and the offset that it will reach without another write.
+    ///
+    /// That is not the high watermark: a slow follower holds it still for up to `replica.lag.time.max.ms`, and the records above it
+    /// are acknowledged afterwards, or with `acks=1` at once.
+    pub async fn ends_to_drain(&self, partitions: &[(String, u32)]) -> Result<Vec<(Offset, Offset)>, SourceError> {
+        let stable = self.all_offsets(partitions, Bound::LastStable).await?;
+        Ok(stable.into_iter().zip(self.all_offsets(partitions, Bound::LogEnd).await?).collect())
+    }
+
     /// Fails if the leader or its epoch has changed.
     pub async fn offset(&self, route: &Route, bound: Bound) -> Result<Offset, SourceError> {
         self.offsets_at(vec![route], bound).await.remove(0)
@@ -55,7 +70,7 @@ impl Source {
         let (timestamp, isolation_level) = match bound {
             Bound::LogStart => (-2, 0),
             Bound::LastStable => (-1, 1),
-            Bound::HighWatermark => (-1, 0),
+            Bound::HighWatermark | Bound::LogEnd => (-1, 0),
             Bound::Time(ms) => (ms, 0),
         };
         let mut by_topic: BTreeMap<&str, Vec<list_offsets::RequestPartition>> = BTreeMap::new();
@@ -66,7 +81,8 @@ impl Source {
         }
         let topic = |(name, partitions): (&str, _)| list_offsets::RequestTopic { name: name.to_owned(), partitions };
         let topics = by_topic.into_iter().map(topic).collect();
-        let request = list_offsets::Request { replica_id: -1, isolation_level, topics, timeout_ms: 0 };
+        let replica_id = if matches!(bound, Bound::LogEnd) { DEBUGGING_REPLICA } else { CONSUMER };
+        let request = list_offsets::Request { replica_id, isolation_level, topics, timeout_ms: 0 };
         let response = match self.call(&routes[0].address, request).await {
             Ok(response) => response,
             Err(error) => return vec![Err(error); routes.len()],

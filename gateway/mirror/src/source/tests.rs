@@ -1,7 +1,7 @@
 //! The client against a scripted broker.
 
 use bytes::Bytes;
-use esker_gateway_core::mirror::decided;
+use esker_gateway_core::mirror::{Drain, Ends, QUIET, decided};
 use esker_kafka::{
     Api, DecodeLimits, Reader, Records, RequestHeader, Uuid, api_versions, describe_acls, describe_configs, fetch,
     list_groups, list_offsets, offset_fetch, sasl_authenticate,
@@ -60,6 +60,8 @@ async fn serve(
                     if request.auth_bytes == OAUTH_MESSAGE { Bytes::new() } else { "invalid_token".into() };
                 Response::SaslAuthenticate(sasl_authenticate::Response { auth_bytes, ..Default::default() })
             }
+            // Two more records wait for a follower.
+            Request::ListOffsets(request) if request.replica_id != -1 => listed(3),
             _ => respond(api, &versions, topic_id, socket.local_addr()?.port()),
         };
         let honest = response.encode(header.version, header.correlation_id).concat();
@@ -70,6 +72,12 @@ async fn serve(
             return Ok(());
         }
     }
+}
+
+fn listed(offset: i64) -> Response {
+    let partitions = vec![list_offsets::Partition { offset, ..Default::default() }];
+    let topics = vec![list_offsets::Topic { name: "t".to_owned(), partitions }];
+    Response::ListOffsets(list_offsets::Response { throttle_time_ms: 0, topics })
 }
 
 fn respond(api: Api, versions: &[(Api, i16)], topic_id: Uuid, port: u16) -> Response {
@@ -107,13 +115,7 @@ fn respond(api: Api, versions: &[(Api, i16)], topic_id: Uuid, port: u16) -> Resp
             let responses = vec![fetch::Topic { topic: name(), topic_id, partitions: vec![partition] }];
             Response::Fetch(fetch::Response { responses, ..Default::default() })
         }
-        Api::ListOffsets => {
-            let topics = vec![list_offsets::Topic {
-                name: name(),
-                partitions: vec![list_offsets::Partition { offset: 1, ..Default::default() }],
-            }];
-            Response::ListOffsets(list_offsets::Response { throttle_time_ms: 0, topics })
-        }
+        Api::ListOffsets => listed(1),
         Api::ListGroups => {
             let groups = vec![list_groups::Group { group_id: "g".to_owned(), ..Default::default() }];
             Response::ListGroups(list_groups::Response { groups, ..Default::default() })
@@ -163,6 +165,16 @@ async fn versions_are_negotiated_and_topic_ids_are_used_where_they_exist() {
     }
     let old = broker(vec![(Api::Metadata, 5)], id, Arc::new(|_, _, _| ())).await;
     assert!(old.refresh().await.expect_err("too old").to_string().contains("Kafka 2.8"));
+}
+
+#[tokio::test]
+async fn a_source_with_unreplicated_records_is_not_drained() {
+    let source = broker(KAFKA_2_8.to_vec(), Uuid::default(), Arc::new(|_, _, _| ())).await;
+    source.refresh().await.expect("metadata");
+    let (last_stable, high_watermark) = source.ends_to_drain(&[("t".to_owned(), 0)]).await.expect("listed")[0];
+    let (mut drain, ends) = (Drain::default(), [Ends { last_stable, high_watermark, copied: 1 }]);
+    assert!(!drain.observe::<AllRules>(Duration::ZERO, true, &ends));
+    assert!(!drain.observe::<AllRules>(QUIET * 10, true, &ends));
 }
 
 #[tokio::test]
