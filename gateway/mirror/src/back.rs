@@ -12,7 +12,7 @@ use esker_client::native::MirrorState;
 use esker_types::Offset;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::continuity::DIVERGED_EARLIER;
@@ -26,6 +26,7 @@ use crate::source::{Bound, Committed, acl, printable};
 use partition::Returner;
 
 const TICK: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// Partitions that hold a batch for the source at one time.
 const REQUESTS_IN_FLIGHT: usize = 8;
 
@@ -146,6 +147,7 @@ impl Mirror {
             topics.iter().map(|topic| (topic.name(), Arc::new(topic.clone()))).collect();
         let turns = Arc::new(Semaphore::new(REQUESTS_IN_FLIGHT));
         progress("copying records to the source");
+        let mut told = Instant::now();
         while !cancel.is_cancelled() {
             while let Some(ended) = tasks.set.try_join_next() {
                 let (key, outcome) = ended.map_err(|error| Error::Rejected(format!("a copy task failed: {error}")))?;
@@ -174,23 +176,33 @@ impl Mirror {
                 let returner = Returner::new(self.clone(), topic.clone(), key.1, turns.clone(), task);
                 tasks.set.spawn(async move { (key, returner.run().await) });
             }
-            if finish && self.is_drained(topics).await? {
-                return Ok(true);
+            if finish {
+                let Some(waiting) = self.undrained(topics).await? else { return Ok(true) };
+                if told.elapsed() >= PROGRESS_INTERVAL {
+                    progress(&format!("waiting for {waiting}"));
+                    told = Instant::now();
+                }
             }
             sleep(TICK).await;
         }
         Ok(false)
     }
 
-    async fn is_drained(&self, topics: &[Topic]) -> Result<bool> {
-        let target = describe(&self.admin(), on_target(topics)).await?;
-        if !target
-            .iter()
-            .all(|one| one.state() == MirrorState::ReadOnly && !one.in_flight && one.last_stable == one.end)
-        {
-            return Ok(false);
+    /// What keeps the source from having every record.
+    async fn undrained(&self, topics: &[Topic]) -> Result<Option<String>> {
+        let partitions = on_target(topics);
+        for ((topic, index), one) in partitions.iter().zip(describe(&self.admin(), partitions.clone()).await?) {
+            if one.state() != MirrorState::ReadOnly || one.in_flight {
+                return Ok(Some(format!("the last writes to {topic}/{index}")));
+            }
+            if one.last_stable != one.end {
+                return Ok(Some(format!("an open transaction in {topic}/{index} on the target")));
+            }
         }
-        Ok(self.ends(topics).await?.iter().all(|(source, target)| source == target))
+        let mut ends = partitions.iter().zip(self.ends(topics).await?);
+        Ok(ends.find(|(_, (source, target))| source != target).map(|((topic, index), (source, target))| {
+            format!("the source's {topic}/{index}, which is at offset {source} of {target}")
+        }))
     }
 
     /// Commits the offsets of the target's groups at the source, where they are ahead.

@@ -14,6 +14,7 @@ use crate::continuity::DIVERGED_EARLIER;
 use crate::error::{Error, Result};
 use crate::fence;
 use crate::mirror::{Mirror, Progress, Topic, at_source, describe, on_target};
+use crate::names::matches_any;
 use crate::retry::Retry;
 use crate::source::{Acl, Bound};
 use crate::sync::GroupSync;
@@ -22,6 +23,11 @@ use crate::sync::GroupSync;
 const LAG_MAX: Duration = Duration::from_secs(10);
 /// Neither cluster accepts producers for at most this time.
 const CUT_OVER_MAX: Duration = Duration::from_secs(60);
+/// Between two lines about what the cut-over waits for.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// After a failure that can leave neither cluster writable.
+const UNFINISHED: &str =
+    "the promotion is unfinished, and the source may be fenced: run promote again, with or without --cancel";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -58,11 +64,17 @@ impl Mirror {
                 "{name} is read-only since `back --finish`; `esker mirror failover` makes it writable"
             )));
         }
+        let is_resumed = topics.iter().any(|topic| topic.state() == MirrorState::Promoting);
+        if !is_resumed {
+            self.check_all_mirrored(patterns).await?;
+        }
         if topics.is_empty() {
             progress("the topics are promoted already");
             return recorded_ends(&admin, selected.iter().map(|topic| topic.name().to_owned()).collect()).await;
         }
-        let fence = self.prepare(&topics, options, progress).await?;
+        let unfinished = |error: Error| Error::Rejected(format!("{error}; {UNFINISHED}"));
+        let explained = |error: Error| if is_resumed { unfinished(error) } else { error };
+        let fence = self.prepare(&topics, options, progress).await.map_err(explained)?;
         if options.dry_run {
             fence.iter().for_each(|acl| progress(&format!("would add an ACL at the source: {}", fence::describe(acl))));
             topics.iter().for_each(|topic| progress(&format!("would promote {}", topic.name())));
@@ -71,9 +83,12 @@ impl Mirror {
         // `run` copies ACLs only now and then, and no longer after the promotion. Nothing is deleted here, because
         // this command may have another user than the one whose ACLs `run` spares.
         if self.config.acls != AclMode::Off {
-            self.sync_acls(AclMode::Add).await?.iter().for_each(|problem| progress(&format!("warning: {problem}")));
+            let problems = self.sync_acls(AclMode::Add).await.map_err(explained)?;
+            problems.iter().for_each(|problem| progress(&format!("warning: {problem}")));
         }
-        admin.set_mirror(changes(&topics, None, MirrorState::Promoting)).await?;
+        let begun = admin.set_mirror(changes(&topics, None, MirrorState::Promoting)).await;
+        begun.map_err(|error| unfinished(error.into()))?;
+        progress("promoting; if this command is interrupted, run it again, with or without --cancel");
         let mut waiting = String::from("the fence");
         let drained = timeout(CUT_OVER_MAX, self.drain(&topics, &fence, options, &mut waiting, progress)).await;
         let timed_out =
@@ -81,7 +96,7 @@ impl Mirror {
         let ends = match drained.map_err(timed_out) {
             Ok(Ok(ends)) => ends,
             Ok(Err(error)) | Err(error) => {
-                let outcome = match self.undo(&topics).await {
+                let outcome = match self.undo(&topics, &fence).await {
                     Ok(()) => "the promotion is cancelled, and the source accepts producers".to_owned(),
                     Err(error) => {
                         format!("cancelling failed too ({error}): run promote again, with or without --cancel")
@@ -90,7 +105,8 @@ impl Mirror {
                 return Err(Error::Rejected(format!("{error}; {outcome}")));
             }
         };
-        admin.set_mirror(changes(&topics, Some(MirrorState::Promoting), MirrorState::Promoted)).await?;
+        let ended = admin.set_mirror(changes(&topics, Some(MirrorState::Promoting), MirrorState::Promoted)).await;
+        ended.map_err(|error| unfinished(error.into()))?;
         let promoted = recorded_ends(&admin, topics.iter().map(|topic| topic.name().to_owned()).collect()).await?;
         let recorded = promoted.iter().flat_map(|topic| &topic.mirrored_to);
         if let Some(((topic, index), _)) =
@@ -113,15 +129,35 @@ impl Mirror {
             ));
         }
         if !dry_run {
-            self.undo(&topics).await?;
+            self.undo(&topics, &[]).await?;
         }
         Ok(topics.iter().map(|topic| topic.name().to_owned()).collect())
     }
 
     /// The fence is lifted only after the state has changed, which fails if another process has promoted the topics.
-    async fn undo(&self, topics: &[Topic]) -> Result<()> {
+    ///
+    /// `added`: the ACLs that this process has sent, which not every broker may list yet.
+    async fn undo(&self, topics: &[Topic], added: &[Acl]) -> Result<()> {
         self.admin().set_mirror(changes(topics, Some(MirrorState::Promoting), MirrorState::Following)).await?;
+        let added = fence::installed(added);
+        if !added.is_empty() {
+            Retry::run(&self.source, || self.source.delete_acls(&added)).await?;
+        }
         self.lift_fence(topics).await.map(drop)
+    }
+
+    /// The clients of a topic that matches would move too, and find none of its records.
+    async fn check_all_mirrored(&self, patterns: &[String]) -> Result<()> {
+        let (layout, topics) = (self.source.layout(), self.topics().await?);
+        let is_named =
+            |name: &&str| matches_any(patterns, name) || matches_any(patterns, &self.config.names.on_target(name));
+        match self.missing(&layout, &topics).into_iter().find(is_named) {
+            None => Ok(()),
+            Some(name) => Err(Error::Rejected(format!(
+                "cannot promote: the source's topic {name} matches, but has no mirror; wait for `esker mirror run` to \
+                 create it, or add it to `exclude`"
+            ))),
+        }
     }
 
     /// The checks before anything changes. Returns the ACLs of the fence.
@@ -139,7 +175,9 @@ impl Mirror {
         let mut compacted = Vec::new();
         for (topic, configs) in topics.iter().zip(Retry::run(&self.source, || self.source.topic_configs(&names)).await?)
         {
-            compacted.extend(configs?.is_compacted().then(|| topic.clone()));
+            // An interrupted promotion is past this step, and its producers are waiting.
+            let is_due = configs?.is_compacted() && topic.state() == MirrorState::Following;
+            compacted.extend(is_due.then(|| topic.clone()));
         }
         if !compacted.is_empty() {
             progress(&format!("comparing {} compacted topics", compacted.len()));
@@ -193,7 +231,8 @@ impl Mirror {
             if !topic.diverged.is_empty() {
                 let name = topic.name();
                 return Err(Error::Rejected(format!(
-                    "cannot promote: a partition of {name} has stopped: {DIVERGED_EARLIER}; `esker mirror failover` keeps the copy"
+                    "cannot promote: a partition of {name} has stopped: {DIVERGED_EARLIER}; `esker mirror failover` \
+                     keeps the copy"
                 )));
             }
             let (name, here, there) = (topic.name(), topic.partitions(), layout.topics[&topic.at_source].partitions());
@@ -221,7 +260,7 @@ impl Mirror {
         }
         let (started, partitions, mut drain) = (Instant::now(), at_source(topics), Drain::default());
         // The metadata for whose leaders the fence is confirmed. A retry replaces it.
-        let mut confirmed = None;
+        let (mut confirmed, mut told) = (None, started);
         let ends = loop {
             let observe = || async {
                 let layout = self.source.layout();
@@ -251,6 +290,10 @@ impl Mirror {
                 (None, Some(partition)) => format!("the mirror to copy the end of {partition}"),
                 (None, None) => "the source's producers to stop".to_owned(),
             };
+            if told.elapsed() >= PROGRESS_INTERVAL {
+                progress(&format!("waiting for {waiting}"));
+                told = Instant::now();
+            }
             sleep(POLL_INTERVAL).await;
         };
         *waiting = "the group offsets".to_owned();

@@ -28,6 +28,7 @@ pub async fn live(mirror: &Mirror, wait: Option<Duration>, output: &Output) -> R
             }
             topics => topics?,
         };
+        ensure!(!topics.is_empty(), "no topic of the source matches `topics`, or the mirror's user may describe none");
         let behind = topics.iter().filter(|topic| topic.is_copied() && !has_reached(topic, &mut goals)).count();
         if behind == 0 || started.elapsed() >= wait {
             show(&topics, output)?;

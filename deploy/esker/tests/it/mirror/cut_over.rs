@@ -147,12 +147,15 @@ async fn a_standby_takes_over_and_the_old_primary_follows_it() {
         primary.ok(&["topic", "create", topic]);
         produce(&old, topic, 0, Compression::None, &["a", "b"]).await;
     }
+    commit(&old, "billing", "clean", 1).await;
     let file = &primary.as_source("");
+    standby.fails(&["mirror", "status", file, "--wait", "4m", "--set", "topics=typo"], &["no topic of the source"]);
     let mut mirror = standby.mirror(file).await;
     standby.caught_up(file);
     standby.fails(&["mirror", "promote", file, "*"], &["--producers-stopped"]);
     let interrupted = MirrorChange::new("clean", &[], MirrorState::Following, MirrorState::Promoting);
     new.admin().set_mirror(vec![interrupted]).await.expect("promoting");
+    standby.fails(&["mirror", "promote", file, "*"], &["--producers-stopped", "the promotion is unfinished"]);
     standby.ok(&["mirror", "promote", file, "*", "--cancel"]);
     assert!(json_lines(&standby.ok(&["mirror", "status", "--json"])).iter().all(|line| line["state"] == "following"));
     standby.fails(&["mirror", "promote", file, "typo"], &["no mirror topic matches"]);
@@ -160,6 +163,11 @@ async fn a_standby_takes_over_and_the_old_primary_follows_it() {
     produce(&old, "lagging", 0, Compression::None, &["lost"]).await;
     let status = json_lines(&standby.ok(&["mirror", "status", file, "--json"]));
     assert_eq!(status.iter().map(|line| line["lag_records"].as_i64()).collect::<Vec<_>>(), [Some(0), Some(1)]);
+    primary.ok(&["topic", "create", "clean-too"]);
+    standby.fails(
+        &["mirror", "promote", file, "clean*", "--producers-stopped"],
+        &["clean-too matches, but has no mirror"],
+    );
 
     standby.fails(&["mirror", "failover", "*"], &["LAST KNOWN LAG", "--yes"]);
     standby.ok(&["mirror", "failover", "*", "--yes"]);
@@ -174,4 +182,12 @@ async fn a_standby_takes_over_and_the_old_primary_follows_it() {
     let _mirror = primary.mirror(reverse).await;
     primary.caught_up(reverse);
     assert_eq!(records(&old, "clean", 0, false).await, records(&new, "clean", 0, false).await);
+
+    // The old primary has the group's own commit, which is out of date by now.
+    commit(&new, "billing", "clean", 4).await;
+    primary
+        .fails(&["mirror", "move-group", reverse, "billing"], &["behind those at the source", "group delete billing"]);
+    primary.ok(&["group", "delete", "billing"]);
+    primary.ok(&["mirror", "move-group", reverse, "billing"]);
+    assert_eq!(committed(&old, "billing").await, [(4, "m".to_owned())]);
 }
