@@ -55,7 +55,7 @@ pub async fn route(
     }
     let topic = find().ok_or("it does not exist; create it")?;
     check_purpose(&topic, purpose)?;
-    gateway.cluster.view.read(|state| check_route(state, &plan.topic, hosted.index, purpose, &topic))?;
+    gateway.cluster.view.read(|state| check_route(state, plan.topic.id, hosted.index, purpose, &topic))?;
     let settings = gateway.cluster.view.read(|state| state.effective(&topic));
     let producer = gateway.write.producer_ids.next(&*gateway.cluster.store).await.map_err(|error| error.message)?;
     Ok(Target {
@@ -153,11 +153,13 @@ fn authorize(gateway: &Gateway, plan: &Plan, subscription: Option<&str>, target:
 /// What config changes check can change later: either topic can grow, be recreated or be undeleted.
 fn check_route(
     state: &State,
-    source: &TopicRecord,
+    source: TopicId,
     index: u32,
     purpose: Purpose,
     target: &TopicRecord,
 ) -> Result<(), String> {
+    // The plan can still have the name from before an undelete, and the machine keeps a route once it has one.
+    let source = state.live_topic(source).ok_or("the topic of these records was deleted")?;
     let publishes = || source.settings.forwarding().is_some_and(|timers| leads_to(state, &target.name, &timers.to));
     match purpose {
         Purpose::Timer if leads_to(state, &target.name, &source.name) => {
