@@ -50,8 +50,8 @@ pub struct PoolConfig {
     /// of the file system, but at most 16GiB and a quarter of its free space.
     #[schemars(extend("rank" = "operator"))]
     pub ssd: ByteCount,
-    /// Maximum bytes queued for the SSD. If the queue is full, further blocks are not cached on SSD. If not set for
-    /// `scan`: 1/128 of the memory, from 16MiB to 128MiB.
+    /// Maximum bytes held for the SSD. If the queue is full, further blocks are written later if `memory` still holds them. Two write
+    /// buffers of this size, but at most 32MiB each, are extra. If not set for `scan`: 1/128 of the memory, from 16MiB to 128MiB.
     pub write_queue: ByteCount,
     /// Maximum bytes in flight from the bucket, for all consumers of this pool.
     pub fetch_bytes: ByteCount,

@@ -25,6 +25,7 @@ pub struct PoolMetrics {
     bad: Family<Tier, Counter>,
     faults: Family<Name, Counter>,
     joined: Family<Name, Counter>,
+    skipped: Family<Name, Counter>,
     fetching: Family<Name, Gauge>,
     memory: Family<Name, Gauge>,
 }
@@ -38,6 +39,11 @@ impl PoolMetrics {
         to.register("bad_blocks", "Blocks that failed their checksum, by source", m.bad.clone());
         to.register("faults", "Cache errors that were treated as misses", m.faults.clone());
         to.register("joined", "Reads that joined a fetch of the same block in flight", m.joined.clone());
+        to.register(
+            "ssd_skipped_blocks",
+            "Blocks that were not cached on SSD because it was too slow",
+            m.skipped.clone(),
+        );
         to.register_with_unit("fetching", "Bytes in flight from object storage", Unit::Bytes, m.fetching.clone());
         to.register_with_unit("memory", "Bytes held in memory", Unit::Bytes, m.memory.clone());
         m
@@ -54,6 +60,7 @@ impl PoolMetrics {
             bad: tier(&self.bad),
             faults: self.faults.get_or_create(&name).clone(),
             joined: self.joined.get_or_create(&name).clone(),
+            skipped: self.skipped.get_or_create(&name).clone(),
             fetching: self.fetching.get_or_create(&name).clone(),
             memory: self.memory.get_or_create(&name).clone(),
         }
@@ -76,6 +83,7 @@ pub(crate) struct Counters {
     bad: [Counter; 3],
     pub faults: Counter,
     pub joined: Counter,
+    pub skipped: Counter,
     pub fetching: Gauge,
     pub memory: Gauge,
 }

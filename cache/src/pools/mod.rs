@@ -11,6 +11,7 @@ mod flight;
 mod metrics;
 mod pace;
 mod pool;
+mod writer;
 
 use crate::config::Config;
 use crate::store::Error;

@@ -20,6 +20,7 @@ use super::failures::Failures;
 use super::flight::{Flights, Lead, Pending};
 use super::metrics::{Counters, From, PoolMetrics};
 use super::pace::Pace;
+use super::writer::{Writer, buffer_bytes};
 use crate::config::{IoEngine, PoolConfig};
 use crate::store::{Error, Kind};
 
@@ -42,6 +43,8 @@ struct Inner {
     name: &'static str,
     config: PoolConfig,
     cache: HybridCache<super::BlockKey, Block>,
+    /// None: there is no SSD tier.
+    writer: Option<Writer>,
     flights: Flights,
     failures: Failures,
     /// One permit for each KiB on its way from the store.
@@ -92,8 +95,10 @@ impl Pool {
             None => (memory_only(name, &config).await?, None),
         };
         let permits = usize::try_from(config.fetch_bytes.0 >> 10).unwrap_or(usize::MAX);
+        let counters = metrics.of(name);
         let inner = Inner {
             name,
+            writer: cache.is_hybrid().then(|| Writer::start(cache.clone(), &config, counters.skipped.clone())),
             cache,
             flights: Flights::default(),
             failures: Failures::default(),
@@ -101,7 +106,7 @@ impl Pool {
             ssd_reads: Semaphore::new(SSD_READS),
             read_ahead: Budget::new(config.read_ahead_total.as_usize()),
             pace: Pace::new(config.bytes_per_second.0),
-            counters: metrics.of(name),
+            counters,
             scans: Arc::default(),
             config,
             _folder: folder,
@@ -141,6 +146,11 @@ impl Pool {
     /// Blocks served so far from memory, SSD and store.
     pub fn served(&self) -> [u64; 3] {
         self.inner.counters.totals()
+    }
+
+    /// Blocks that were not written to the SSD so far.
+    pub fn skipped(&self) -> u64 {
+        self.inner.counters.skipped.get()
     }
 
     /// Blocks that failed their check so far, in memory, on SSD and from the store.
@@ -278,7 +288,10 @@ impl Pool {
             let result = self.good(&job.want, blocks.next().unwrap_or_default(), source).await;
             if let Ok(block) = &result {
                 inner.counters.served(From::Store, block.len());
-                inner.cache.insert(job.want.key, Block(block.clone()));
+                inner.cache.memory().insert(job.want.key, Block(block.clone()));
+                if let Some(writer) = &inner.writer {
+                    writer.write(job.want.key, block);
+                }
             }
             inner.failures.note(job.want.key, result.as_ref().err(), Instant::now());
             job.lead.finish(result);
@@ -303,12 +316,15 @@ impl Pool {
         Err(Error::new(Kind::Damaged, "read", "a block", detail))
     }
 
-    /// Waits until the SSD has what was given to it so far. For tests and measurements.
+    /// Waits until the SSD has what was given to it so far.
     pub async fn settle(&self) {
-        self.inner.cache.storage().wait().await;
+        if let Some(writer) = &self.inner.writer {
+            writer.flush().await;
+        }
     }
 
     pub(super) async fn close(&self) {
+        self.settle().await;
         if let Err(error) = self.inner.cache.close().await {
             tracing::warn!(pool = self.inner.name, %error, "the cache did not close cleanly; some cached blocks are lost");
         }
@@ -393,16 +409,16 @@ async fn build(
     dir: &Path,
 ) -> foyer::Result<Built> {
     let memory = config.memory.as_usize();
-    let queue = config.write_queue.as_usize();
+    let buffer = buffer_bytes(config);
     let files = Files::of(config.ssd.as_usize());
     let device = FsDeviceBuilder::new(dir).with_capacity(files.count * files.bytes).build()?;
     let storage = BlockEngineConfig::new(device)
         .with_block_size(files.bytes)
-        .with_buffer_pool_size(queue)
-        .with_submit_queue_size_threshold(queue);
+        .with_buffer_pool_size(buffer)
+        .with_submit_queue_size_threshold(buffer);
     HybridCacheBuilder::new()
         .with_name(name)
-        // Once per block, by the fetch that brought it: after a kill -9 the SSD is still warm.
+        // Once per block, soon after its fetch: after a kill -9 the SSD is still warm.
         .with_policy(HybridCachePolicy::WriteOnInsertion)
         .with_flush_on_close(false)
         .memory(memory)

@@ -157,6 +157,32 @@ async fn a_restart_finds_the_ssd_warm() {
     }
 }
 
+/// One thread, so that the whole burst arrives before the SSD writes anything.
+#[tokio::test]
+async fn a_burst_above_the_write_queue_reaches_the_ssd_unless_memory_has_evicted_it() {
+    const BLOCKS: u64 = 120;
+    for (memory, fits) in [(32, true), (1, false)] {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let mut config = config(Some(dir.path()));
+        (config.scan.memory, config.scan.write_queue) = (ByteCount::mib(memory), ByteCount::mib(4));
+        let source: Arc<dyn Source> = Arc::new(Handle(Arc::new(Object::default())));
+        let mut skipped = 0;
+        for is_cold in [true, false] {
+            let pools = open(&config).await;
+            for mut pending in pools.scan.request(wants(0..BLOCKS), source.clone()) {
+                pending.wait().await.expect("fetched");
+            }
+            pools.close().await;
+            if is_cold {
+                skipped = pools.scan.skipped();
+                assert!((skipped == 0) == fits && skipped <= BLOCKS - (4 << 20) / BLOCK as u64, "{skipped} skipped");
+            } else {
+                assert_eq!(pools.scan.served(), [0, BLOCKS - skipped, skipped]);
+            }
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_on_ssd_is_a_miss() {
     let dir = tempfile::tempdir().expect("temporary folder");

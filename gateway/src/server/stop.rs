@@ -60,6 +60,10 @@ impl Server {
         self.gateway.storage.bookies.stopped().await;
         self.tasks.close();
         self.tasks.wait().await;
+        if let Some(bucket) = &self.gateway.storage.bucket {
+            // What a slow SSD has not written by then is fetched again after the restart.
+            let _ = tokio::time::timeout(Duration::from_secs(3), bucket.close()).await;
+        }
         // Peers hear of the close; one that is silent is not waited for.
         let _ = tokio::time::timeout(Duration::from_millis(500), self.endpoint.wait_idle()).await;
         self.gateway.storage.replay_threads.stop();
