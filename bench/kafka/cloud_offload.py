@@ -56,6 +56,8 @@ def main() -> None:
             oldest = max(oldest, metrics["offload_backlog_age_seconds"])
             print(f"{time.monotonic() - began:4.0f} s: backlog {metrics['offload_backlog_bytes'] / 1e6:5.0f} MB, "
                   f"{metrics['offload_backlog_age_seconds']:3.0f} s old; {metrics['offloaded_bytes_total'] / 1e6:.0f} MB uploaded; "
+                  f"capacity {metrics['offload_capacity_bytes_per_second'] / 1e6:.0f} MB/s; "
+                  f"produce limit {metrics['offload_produce_limit_bytes_per_second'] / 1e6:.0f} MB/s; "
                   f"producers throttled for {metrics['throttled_milliseconds_total']:.0f} ms", flush=True)
         print(f"produced {json.loads(first_line(producer))['produce']['megabytes_per_second']:.0f} MB/s")
     if oldest > RETENTION / 2:

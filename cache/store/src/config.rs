@@ -53,7 +53,7 @@ impl Default for StoreConfig {
             parts_in_flight: 4,
             foreground_requests: 32,
             replay_requests: 64,
-            offload_requests: 8,
+            offload_requests: 16,
             background_requests: 4,
             hedge_percent: 5,
         }

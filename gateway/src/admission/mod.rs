@@ -1,10 +1,12 @@
 //! Gateway-wide limits on produce traffic. Quotas of single clients are in `security`.
 
+pub mod backpressure;
 pub mod rate;
 pub mod throttle;
 pub mod unpacking;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
@@ -20,6 +22,8 @@ pub struct Admission {
     pub rate: Rate,
     /// Slows producers while offload lags and the bookies' disks fill up.
     pub throttle: Throttle,
+    /// Applies the limit of the [`backpressure`].
+    pub backpressure: Throttle,
     pub unpacking: Unpacking,
 }
 
@@ -29,6 +33,7 @@ impl Admission {
             room: Arc::new(Semaphore::new(config.total_inflight.as_usize().min(Semaphore::MAX_PERMITS))),
             rate: Rate::new(config.rate_max.0),
             throttle: Throttle::default(),
+            backpressure: Throttle::with_burst(Duration::from_secs(1)),
             unpacking: Unpacking::new(config.recompressions),
         }
     }

@@ -26,15 +26,21 @@ pub struct Throttle {
     rate: AtomicU64,
     /// When the next batch may come.
     next: Mutex<Instant>,
+    /// Unused time that later batches may use, so that producers below the rate do not wait.
+    burst: Duration,
 }
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self { rate: AtomicU64::new(u64::MAX), next: Mutex::new(Instant::now()) }
+        Self::with_burst(Duration::ZERO)
     }
 }
 
 impl Throttle {
+    pub fn with_burst(burst: Duration) -> Self {
+        Self { rate: AtomicU64::new(u64::MAX), next: Mutex::new(Instant::now()), burst }
+    }
+
     pub fn set(&self, bytes_per_second: u64) {
         self.rate.store(bytes_per_second, Ordering::Relaxed);
     }
@@ -63,12 +69,13 @@ impl Throttle {
         }
         let seconds = bytes as f64 / rate.max(1) as f64;
         let mut next = self.next.lock();
-        let at = (*next).max(now);
-        if at - now > WAIT_MAX {
+        let at = (*next).max(now.checked_sub(self.burst).unwrap_or(now));
+        let wait = at.saturating_duration_since(now);
+        if wait > WAIT_MAX {
             return None;
         }
         *next = at + Duration::from_secs_f64(seconds.min(COST_MAX.as_secs_f64()));
-        Some(at - now)
+        Some(wait)
     }
 }
 
@@ -120,6 +127,14 @@ mod tests {
             now += throttle.place(now, 1 << 18).expect("one at a time is never too many");
         }
         assert_eq!(now - first, Duration::from_millis(4_750), "5 MiB at 1 MiB/s, the last one goes on its way");
+    }
+
+    #[test]
+    fn batches_within_the_burst_do_not_wait() {
+        let (throttle, now) = (Throttle::with_burst(Duration::from_secs(1)), Instant::now() + Duration::from_secs(60));
+        throttle.set(1 << 20);
+        let waits = [1 << 18; 7].map(|bytes| throttle.place(now, bytes).expect("admitted").as_millis());
+        assert_eq!(waits, [0, 0, 0, 0, 0, 250, 500]);
     }
 
     #[test]

@@ -27,8 +27,8 @@ pub struct ObjectsConfig {
     /// File with a secret of at least 32 bytes, the same on all gateways. Recovery points then include the SCRAM credentials,
     /// encrypted with it. Keep a copy outside the cluster for `esker recover`. Empty (default): a restore has no passwords.
     pub credentials_key_file: PathBuf,
-    /// Number of segments that are offloaded concurrently. Each uses one core for compression, and about 60 MiB of
-    /// memory.
+    /// Number of segments that are offloaded concurrently. Each uses one core for compression, and about 70 MiB of
+    /// memory. If not set, it is 2 in a machine or container with less than 3 GiB.
     #[schemars(extend("rank" = "operator"))]
     pub concurrency: u32,
     /// Segments smaller than this share an object with other small segments of the gateway, to save requests. 0: one
@@ -72,6 +72,9 @@ pub struct ObjectsConfig {
     pub throttle_from: u32,
     /// Disk usage, in percent, at which throttling reaches its lowest rate, 256 KiB/s per gateway.
     pub throttle_to: u32,
+    /// Target for the time that offload needs to clear its backlog. If offload has been behind for longer and the bucket is healthy,
+    /// producers are limited to about the rate of offload. 0: only `throttle-from` applies.
+    pub throttle_lag: Interval,
     /// The cache for reads from the bucket.
     pub cache: esker_cache::Config,
 }
@@ -95,7 +98,7 @@ impl Default for ObjectsConfig {
         Self {
             url: String::new(),
             credentials_key_file: PathBuf::new(),
-            concurrency: 2,
+            concurrency: 4,
             share_below: ByteCount::mib(8),
             share_wait: Interval::secs(30),
             share_bytes: ByteCount::mib(64),
@@ -113,6 +116,7 @@ impl Default for ObjectsConfig {
             evict_to: 65,
             throttle_from: 80,
             throttle_to: 95,
+            throttle_lag: Interval::secs(10),
             cache: esker_cache::Config::default(),
         }
     }

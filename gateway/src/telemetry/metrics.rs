@@ -66,6 +66,8 @@ pub struct Metrics {
     pub offload_failures: Counter,
     pub offload_backlog_segments: Gauge,
     pub offload_backlog_bytes: Gauge,
+    pub offload_capacity: Gauge,
+    pub offload_produce_limit: Gauge,
     pub offload_backlog_age_seconds: Gauge,
     pub offload_waiting_segments: Gauge,
     pub compactions: Counter,
@@ -129,6 +131,8 @@ impl Metrics {
             offload_failures "offload_failures" "Offload steps that failed and are retried";
             offload_backlog_segments "offload_backlog_segments" "Closed segments that are not in the bucket yet";
             offload_backlog_bytes "offload_backlog_bytes" "Bytes of closed segments that are not in the bucket yet";
+            offload_capacity "offload_capacity_bytes_per_second" "Estimated rate at which large segments can be offloaded, before compression";
+            offload_produce_limit "offload_produce_limit_bytes_per_second" "Limit on producers because offload is behind (objects.throttle-lag); 0: none";
             offload_backlog_age_seconds "offload_backlog_age_seconds" "Age of the oldest closed segment that is not in the bucket yet";
             offload_waiting_segments "offload_waiting_segments" "Small closed segments that wait for others to share an object with";
             compactions "compactions" "Completed compaction passes";
@@ -216,6 +220,8 @@ impl Metrics {
             offload_failures: Counter::default(),
             offload_backlog_segments: Gauge::default(),
             offload_backlog_bytes: Gauge::default(),
+            offload_capacity: Gauge::default(),
+            offload_produce_limit: Gauge::default(),
             offload_backlog_age_seconds: Gauge::default(),
             offload_waiting_segments: Gauge::default(),
             compactions: Counter::default(),

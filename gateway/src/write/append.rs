@@ -92,10 +92,13 @@ pub async fn submit(path: &WritePath, handle: &Arc<Handle>, batch: Bytes, terms:
     Ok(Submitted { outcome, append_time_ms, amount })
 }
 
-/// Waits for the gateway's rate limit and for the disk throttle.
+/// Waits for the gateway's rate limit, for offload's backpressure and for the disk throttle.
 pub(super) async fn admit(path: &WritePath, handle: &Arc<Handle>, bytes: usize) -> Result<(), ErrorInfo> {
     path.admission.rate.pass(bytes, handle).await;
+    // Backpressure only delays: the disks have room for the batch.
+    let (delayed, _) = path.admission.backpressure.admit(bytes).await;
     let (waited, admitted) = path.admission.throttle.admit(bytes).await;
+    let waited = waited + delayed;
     if !waited.is_zero() {
         path.metrics.throttled_ms.inc_by(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
     }

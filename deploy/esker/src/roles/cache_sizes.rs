@@ -48,6 +48,10 @@ fn size_memory(config: &mut Config, settings: &mut [SettingInfo], memory: u64) {
     // A `scan` table that is given in part has the other pool's defaults.
     let one = (32 * MIB).min(scan.fetch_bytes.0).min(scan.read_ahead_total.0);
     set(settings, "gateway.objects.cache.scan.read-ahead", &mut scan.read_ahead, one);
+    if let Some(setting) = unset(settings, "gateway.objects.concurrency").filter(|_| memory < 3_072 * MIB) {
+        config.objects.concurrency = 2;
+        setting.value = config.objects.concurrency.to_string();
+    }
 }
 
 /// The disk is often shared with a bookie or the operating system, so the default takes little of it.
@@ -170,7 +174,7 @@ mod tests {
         size_memory(&mut config, &mut settings, GIB);
         let cache = &config.objects.cache;
         let sizes = [config.tail_cache, cache.tail.memory, cache.scan.memory, cache.scan.read_ahead_total];
-        assert_eq!(sizes, [64, 32, 64, 64].map(ByteCount::mib));
+        assert_eq!((sizes, config.objects.concurrency), ([64, 32, 64, 64].map(ByteCount::mib), 2));
         assert!(settings.iter().any(|setting| setting.key == "gateway.tail-cache" && setting.value == "\"64MiB\""));
     }
 

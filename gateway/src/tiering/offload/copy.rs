@@ -12,14 +12,15 @@ use esker_cache_core::object::{
 use esker_metadata_core::ObjectPlace;
 use esker_types::entry::CHAIN_START;
 use esker_types::transactions::Aborted;
-use esker_types::{Entry, EntryId, Member, ObjectKey, SegmentId};
+use esker_types::{Entry, Member, ObjectKey, SegmentId};
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use tokio::task::JoinError;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
+use super::entries::{Entries, Response};
 use super::work::{Failed, Failure, Work};
 
-/// Read from a bookie at once. Its answer passes threads of live traffic on both sides.
-const READ_BYTES: u32 = 1 << 20;
 /// Read back from the bucket at once.
 const VERIFY_BYTES: u64 = 8 << 20;
 /// One request to a cloud bucket carries about 60 MB/s, less than a gateway receives.
@@ -49,26 +50,22 @@ impl Work {
                 let by = |error: &dyn std::fmt::Display| Failed { by: Some(at), failure: Failure::other(error) };
                 encoder.begin(source.facts).map_err(|error| by(&error))?;
                 encoder.set_aborted(source.aborted.clone());
-                let (facts, mut next): (_, EntryId) = (&source.facts, 0);
+                let (facts, metered) = (&source.facts, self.meter.start(source.facts.bytes));
                 let mut moved = source.rewritten.map(|(_, first_n)| {
                     encoder.set_first_n(first_n);
                     (facts.segment, CHAIN_START)
                 });
-                while next <= facts.last {
-                    let (segment, to) = (source.rewritten.map_or(facts.segment, |(stored, _)| stored), facts.last + 1);
-                    let range = ReadRange { segment, from: next, to, bytes_max: READ_BYTES };
-                    let (gateway, copies) = (self.gateway.clone(), source.copies.clone());
-                    let read = self.among_all(async move { gateway.storage.bookies.read(&copies, range).await }).await;
-                    let read = read.map_err(|failure| Failed { by: Some(at), failure })?;
-                    let entries = read.map_err(|error| by(&error))?;
-                    if entries.is_empty() {
-                        return Err(by(&format_args!("bookies returned no entry of segment {segment}")));
-                    }
-                    next += entries.len() as EntryId;
+                let segment = source.rewritten.map_or(facts.segment, |(stored, _)| stored);
+                let read = |replicas, range| self.read(replicas, range);
+                let mut stored = Entries::new(segment, facts.last + 1, facts.bytes, source.copies.clone(), read);
+                while let Some(entries) = stored.next().await.map_err(|error| by(&error))? {
+                    metered.copied(entries.iter().map(Bytes::len).sum());
                     let (back, chunks, chain) = encode(encoder, entries, moved).await.map_err(|error| by(&error))?;
                     (encoder, moved) = (back, chain);
                     for chunk in chunks {
-                        upload.write(chunk).await.map_err(Failed::store)?;
+                        let bytes = chunk.len();
+                        metered.wait(upload.write(chunk)).await.map_err(Failed::store)?;
+                        metered.transferred(bytes);
                     }
                 }
                 encoder.end().map_err(|error| by(&error))?;
@@ -89,11 +86,23 @@ impl Work {
                 return Err(failed);
             }
         };
-        match upload.finish().await {
+        let metered = self.meter.start(sources.iter().map(|source| source.facts.bytes).max().unwrap_or(0));
+        match metered.wait(upload.finish()).await {
             Err(error) if !error.kind.may_have_applied() => return Err(Failed::store(error)),
             _ => {}
         }
         Ok(finished.parts.iter().map(|part| part.place(key, finished.len)).collect())
+    }
+
+    /// Starts a read on the threads that own the connections to bookies.
+    fn read(&self, replicas: Vec<Member>, range: ReadRange) -> AbortOnDropHandle<Response> {
+        let (bookies, reads) = (self.gateway.storage.bookies.clone(), self.reads.clone());
+        AbortOnDropHandle::new(self.gateway.storage.replay_threads.usual().spawn(async move {
+            // The semaphore is never closed.
+            let _permit = reads.acquire().await;
+            let began = Instant::now();
+            (bookies.read(&replicas, range).await, began.elapsed())
+        }))
     }
 
     /// Reads the segment back, every entry of it, with the object's two ends; of a shared object not the others. False:
@@ -113,9 +122,10 @@ impl Work {
         object: Option<Bytes>,
     ) -> Result<bool, Error> {
         let (store, key) = (&self.bucket.store, place.key.to_string());
+        let metered = self.meter.start(facts.bytes);
         let (end, size) = match object {
             Some(object) => (object.clone(), object.len() as u64),
-            None => store.read_end(&key, END_BYTES, Class::Offload).await?,
+            None => metered.wait(store.read_end(&key, END_BYTES, Class::Offload)).await?,
         };
         let identity = Identity { cluster: self.bucket.cluster, key: place.key };
         let trailer = match Trailer::parse(&end, size) {
@@ -156,7 +166,8 @@ impl Work {
                 reads.push_back(self.near_end(&key, &end, size, at..to));
                 at = to;
             }
-            let Some(bytes) = reads.next().await.transpose()? else { break };
+            let Some(bytes) = metered.wait(reads.next()).await.transpose()? else { break };
+            metered.transferred(bytes.len());
             let pushed = tokio::task::spawn_blocking(move || {
                 let seen = verifier.push(bytes);
                 (verifier, seen)

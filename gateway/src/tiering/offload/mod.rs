@@ -8,6 +8,8 @@ mod clean;
 mod copies;
 mod copy;
 mod delete;
+mod entries;
+mod meter;
 mod progress;
 mod scrub;
 mod share;
@@ -35,6 +37,7 @@ use tokio_util::task::TaskTracker;
 pub(crate) use sweep::is_chosen;
 pub use sweep::{Swept, sweep_page};
 
+use crate::admission::backpressure::Backpressure;
 use crate::admission::throttle;
 pub use crate::config::ObjectsConfig;
 use crate::coordinators::transactions::Transactions;
@@ -59,6 +62,8 @@ const IDLE_MAX: Duration = Duration::from_secs(5);
 /// Seconds over which the rate to the bucket is averaged.
 const SMOOTHING: f64 = 10.0;
 const RETRY_MIN: Duration = Duration::from_millis(100);
+/// Reads from bookies in flight, of all segments together. Consumers keep at least half of `read.concurrency`.
+const READS_MAX: usize = 16;
 
 /// A step to be done.
 struct Due {
@@ -93,6 +98,7 @@ struct Driver {
     counted: Option<Instant>,
     /// Bytes that had gone to the bucket at the last count, and how many go in a second of late.
     drained: (u64, f64),
+    backpressure: Backpressure,
     evictions: Evictions,
     /// Below which segment partitions give up their copies now, because bookies' disks fill up.
     evict_below: BTreeMap<PartitionId, u64>,
@@ -121,6 +127,8 @@ pub async fn run(
         incarnation,
         compactor,
         passes,
+        reads: Arc::new(Semaphore::new((gateway.config.read.concurrency as usize / 2).clamp(1, READS_MAX))),
+        meter: Default::default(),
     });
     let mut driver = Driver {
         gateway: gateway.clone(),
@@ -135,6 +143,7 @@ pub async fn run(
         spell: Spell::default(),
         counted: None,
         drained: (0, 0.0),
+        backpressure: Backpressure::new(gateway.config.objects.throttle_lag.0, gateway.config.objects.concurrency),
         evictions: Evictions::default(),
         evict_below: BTreeMap::new(),
         copies: Copies::default(),
@@ -198,8 +207,11 @@ impl Driver {
         self.counted = Some(now);
         let wall = gateway.cluster.ages.now().metadata;
         let (marks, evictions) = (gateway.config.objects.evict_marks(), &mut self.evictions);
+        let partitions = &self.partitions;
         let (backlog, used, evict_below) = gateway.cluster.view.read(|state| {
-            let backlog = survey::backlog(state, session, wall.0, metrics);
+            let backlog = survey::backlog(state, session, wall.0, metrics, |record| {
+                partitions.get(&record.id).is_none_or(|progress| progress.is_runnable(record))
+            });
             (backlog, throttle::disk_used(state), evictions.plan(gateway.clock.now(), state, marks))
         });
         if self.evict_below.is_empty() && !evict_below.is_empty() {
@@ -210,9 +222,13 @@ impl Driver {
         gateway.admission.throttle.set(throttle::allowed(
             gateway.config.objects.marks(),
             used,
-            backlog,
+            backlog.all,
             self.drained.1 as u64,
         ));
+        let limit = self.backpressure.update(seconds, self.work.meter.take(), backlog.runnable);
+        gateway.admission.backpressure.set(limit.unwrap_or(u64::MAX));
+        metrics.offload_produce_limit.set(limit.unwrap_or(0) as i64);
+        metrics.offload_capacity.set(self.backpressure.capacity() as i64);
     }
 
     fn start_due(&mut self, session: SessionId) {
@@ -375,7 +391,10 @@ impl Driver {
             (culprit, tries) = (id, progress.failures);
         }
         match failure {
-            Failure::Store(error) => self.spell.failed(&error),
+            Failure::Store(error) => {
+                self.backpressure.bucket_failed();
+                self.spell.failed(&error);
+            }
             Failure::Other(reason) if tries >= 4 && tries.is_power_of_two() => {
                 tracing::warn!(partition = %culprit, tries, reason, "cannot offload a partition; retrying");
             }

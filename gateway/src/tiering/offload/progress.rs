@@ -44,6 +44,11 @@ impl Progress {
         (self.tier, self.not_before, self.idle_with) = (Some(tier), Instant::now() + idle, Some(record));
     }
 
+    /// Whether its closed segments wait only for offload's capacity: not for a retry, a transaction or a shared object.
+    pub fn is_runnable(&self, record: &Arc<PartitionRecord>) -> bool {
+        self.failures == 0 && !self.idle_with.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, record))
+    }
+
     pub fn went_well(&mut self, tier: Tier<AllRules>) {
         (self.tier, self.not_before) = (Some(tier), Instant::now());
         (self.failures, self.alone) = (0, false);

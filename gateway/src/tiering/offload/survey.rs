@@ -1,5 +1,7 @@
 //! What metadata says of the history of this gateway's partitions.
 
+use std::sync::Arc;
+
 use esker_cache_core::point::is_offloaded;
 use esker_cache_core::steps::Policy;
 use esker_metadata_core::settings::Compaction;
@@ -7,6 +9,7 @@ use esker_metadata_core::{CleanupPolicy, PartitionInfo, PartitionRecord, State};
 use esker_types::{Interval, Offset, PartitionId, SessionId};
 
 use super::ObjectsConfig;
+use super::meter::LARGE_SEGMENT;
 use crate::telemetry::metrics::Metrics;
 
 /// From this `cluster.version` on manifests tell of compaction.
@@ -77,22 +80,37 @@ pub(super) fn compaction_inputs(state: &State, record: &PartitionRecord) -> Comp
     CompactionInputs { topic, newest: record.last.as_ref().map(|last| last.n), copies_from: record.copies_from }
 }
 
-/// Counts what waits to go to the bucket, in bytes.
-pub(super) fn backlog(state: &State, session: SessionId, wall_ms: i64, metrics: &Metrics) -> u64 {
+/// Bytes that wait to go to the bucket.
+pub(super) struct Backlog {
+    pub all: u64,
+    /// In large segments that nothing but offload's capacity holds up.
+    pub runnable: u64,
+}
+
+pub(super) fn backlog(
+    state: &State,
+    session: SessionId,
+    wall_ms: i64,
+    metrics: &Metrics,
+    is_runnable: impl Fn(&Arc<PartitionRecord>) -> bool,
+) -> Backlog {
     let wanted = state
         .partitions()
         .filter(|p| is_ours(p, session))
         .filter(|p| state.topic(p.topic).is_some_and(|topic| is_offloaded(state, topic)));
-    let (mut segments, mut bytes, mut oldest) = (0i64, 0i64, wall_ms);
+    let (mut segments, mut bytes, mut oldest, mut runnable) = (0i64, 0i64, wall_ms, 0u64);
     for record in wanted {
         for row in state.chain(record.id).filter(|row| row.object.is_none() && row.end_offset > record.log_start) {
             segments += 1;
             bytes = bytes.saturating_add_unsigned(row.bytes);
             oldest = oldest.min(row.closed.0);
+            if row.bytes >= LARGE_SEGMENT && is_runnable(record) {
+                runnable = runnable.saturating_add(row.bytes);
+            }
         }
     }
     metrics.offload_backlog_segments.set(segments);
     metrics.offload_backlog_bytes.set(bytes);
     metrics.offload_backlog_age_seconds.set(wall_ms.saturating_sub(oldest) / 1_000);
-    bytes.unsigned_abs()
+    Backlog { all: bytes.unsigned_abs(), runnable }
 }

@@ -11,10 +11,12 @@ use esker_cache_core::steps::{Event, Step};
 use esker_metadata_client::ProposeError;
 use esker_metadata_core::{Command, PartitionInfo, RootPlace, SetRoot};
 use esker_types::{ObjectKey, PageKey, SegmentId};
+use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Bucket;
 use super::copy::Source;
+use super::meter::Meter;
 use super::shared_object::SecondReads;
 use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
@@ -68,6 +70,9 @@ pub(super) struct Work {
     pub incarnation: u8,
     pub compactor: Arc<Compactor>,
     pub passes: Passes,
+    /// One permit for each read from bookies.
+    pub reads: Arc<Semaphore>,
+    pub meter: Meter,
 }
 
 impl Work {
