@@ -149,10 +149,12 @@ impl Scan {
     /// should be. To go on, begin a new scan behind the last entry that came.
     pub async fn next(&mut self) -> Result<Option<Block>, Error> {
         self.fill().await?;
-        let Some(first) = self.ahead.front_mut() else { return Ok(None) };
-        if !first.pending.is_ready() {
+        if self.ahead.front().is_some_and(|first| !first.pending.is_ready()) {
             self.window = (self.window * 2).min(self.window_max);
+            // Now, so that the larger window does not cost another round trip.
+            self.fill().await?;
         }
+        let Some(first) = self.ahead.front_mut() else { return Ok(None) };
         let stored = first.pending.wait().await?;
         let block = decode(first.located.clone(), first.number, stored).await?;
         if let Some(handed_out) = self.ahead.pop_front() {

@@ -89,6 +89,20 @@ async fn a_small_segment_costs_one_get_and_many_are_in_flight() {
     }
 }
 
+#[tokio::test]
+async fn a_scan_widens_its_window_before_it_waits() {
+    let segments = [segment(1, 0, 0, 12, 500_000, false)];
+    let (stub, entries) = stored(&segments, 1).await;
+    // Only the footer is answered. The first window holds two blocks.
+    stub.fail(Rule::new("GET", "p/", usize::MAX, Fault::Silence).after(1));
+    let (cold, _) = reader(&stub, &Config::default()).await;
+    let mut scan = scan(&cold, &segments, &entries);
+    tokio::select! {
+        _ = scan.next() => panic!("a block arrived without a response"),
+        met = tokio::time::timeout(std::time::Duration::from_secs(60), stub.met(3)) => met.expect("3 GETs in flight"),
+    }
+}
+
 /// One thread, so that all scans have made their requests before the first is sent.
 #[tokio::test]
 async fn the_segments_of_a_shared_object_are_fetched_together() {
