@@ -10,7 +10,7 @@ use esker_bench::workload::{self, Load, Running};
 use esker_client::{Client, ClientConfig, ProducerConfig, Trust};
 use tokio::time::Instant;
 
-use crate::support::{ESKER, client, ok, refused};
+use crate::support::{ESKER, client, ok, refused, with_few_zeros};
 
 const PARTITIONS: u32 = 4;
 
@@ -25,7 +25,7 @@ impl World {
         let folder = tempfile::tempdir().expect("temporary folder");
         let data = folder.path().join("cluster");
         let settings = vec!["bookie.journal.file-bytes=64MiB".to_owned()];
-        let spec = Spec { metadata, bookies, gateways, data, esker: ESKER.into(), settings };
+        let spec = with_few_zeros(Spec { metadata, bookies, gateways, data, esker: ESKER.into(), settings });
         let cluster = Cluster::start(spec).await.expect("the cluster comes up");
         let config = ClientConfig::new(cluster.servers(), Trust::CaFile(cluster.ca()));
         let client = Client::connect(config).await.expect("connected");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use esker_bench::cluster::{Cluster, Signal, Spec};
 
-use crate::support::{ESKER, client, ok};
+use crate::support::{ESKER, client, ok, with_few_zeros};
 
 /// Longest wait for copies that are made by themselves.
 const SOON: Duration = Duration::from_secs(60);
@@ -24,7 +24,7 @@ impl World {
             ["bookie.new-instance=true", "bookie.upkeep.repair-interval=50ms", "bookie.journal.file-bytes=16MiB"];
         let settings = settings.map(str::to_owned).to_vec();
         let data = folder.path().join("cluster");
-        let spec = Spec { metadata: 1, bookies, gateways: 1, data, esker: ESKER.into(), settings };
+        let spec = with_few_zeros(Spec { metadata: 1, bookies, gateways: 1, data, esker: ESKER.into(), settings });
         let cluster = Cluster::start(spec).await.expect("the cluster comes up");
         Self { _folder: folder, cluster }
     }

@@ -7,7 +7,7 @@ use esker_bench::queue::{Figure, Rig, delay, faults, keys};
 use esker_bench::wait::until;
 
 use crate::recover::documents;
-use crate::support::{ESKER, Standalone, refused};
+use crate::support::{ESKER, Standalone, refused, with_few_zeros};
 
 #[track_caller]
 fn check(figures: anyhow::Result<Vec<Figure>>) {
@@ -21,7 +21,7 @@ async fn acks_key_order_and_timers_survive_moves_and_a_killed_leader() {
     let data = folder.path().to_owned();
     // A session that expires on a busy machine is a crash, after which records can come twice.
     let settings = vec!["metadata.session-ttl=15s".to_owned()];
-    let spec = Spec { metadata: 1, bookies: 3, gateways: 2, data, esker: ESKER.into(), settings };
+    let spec = with_few_zeros(Spec { metadata: 1, bookies: 3, gateways: 2, data, esker: ESKER.into(), settings });
     let mut rig = Rig::start(spec).await.expect("a cluster");
     check(faults::moves(&rig, 3).await);
     check(keys::run(&rig, 200, 3, Duration::from_millis(400)).await);

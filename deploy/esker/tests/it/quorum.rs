@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::{ESKER, get, ok};
+use crate::support::{ESKER, get, ok, with_few_zeros};
 
 const PATIENCE: Duration = Duration::from_secs(180);
 const METADATA: [&str; 3] = ["metadata-1", "metadata-2", "metadata-3"];
@@ -59,7 +59,7 @@ impl World {
             settings.extend(["gateway", "metadata"].map(|role| format!("{role}.objects.url={bucket}")));
         }
         let data = folder.path().join("cluster");
-        let spec = Spec { metadata: 3, bookies: 3, gateways: 1, data, esker: ESKER.into(), settings };
+        let spec = with_few_zeros(Spec { metadata: 3, bookies: 3, gateways: 1, data, esker: ESKER.into(), settings });
         let cluster = Cluster::start(spec).await.expect("the cluster starts");
         let client = connect(&cluster).await;
         let rolling = ("segment.ms", "1000");

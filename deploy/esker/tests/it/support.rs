@@ -7,10 +7,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use esker_bench::cluster::ports;
 use esker_bench::cluster::process::RoleProcess;
+use esker_bench::cluster::{Spec, ports};
 
 pub const ESKER: &str = env!("CARGO_BIN_EXE_esker");
+/// By default a bookie writes 64 MiB of zeros at each start, and reads them at the next one. This suite starts hundreds.
+const FEW_ZEROS: &str = "bookie.journal.prepare-bytes=2MiB";
+
+pub fn with_few_zeros(mut spec: Spec) -> Spec {
+    spec.settings.push(FEW_ZEROS.to_owned());
+    spec
+}
 
 /// `esker standalone` in a folder of its own.
 pub struct Standalone {
@@ -35,7 +42,7 @@ impl Standalone {
         process.args =
             ["--data", &data, "--quic", &quic, "--kafka", "127.0.0.1:0", "--http", &http].map(str::to_owned).to_vec();
         // What is small goes to the bucket as soon as it is closed.
-        process.args.extend(["--set", "gateway.objects.share-wait=0s"].map(str::to_owned));
+        process.args.extend(["--set", "gateway.objects.share-wait=0s", "--set", FEW_ZEROS].map(str::to_owned));
         process.args.extend(extra.iter().map(|arg| arg.to_string()));
         // Of the S3 server in this process, which takes any.
         let key = |name: &str| (name.to_owned(), "k".to_owned());

@@ -6,7 +6,7 @@ use std::process::{Output, Stdio};
 use esker_bench::cluster::{Cluster, Signal, Spec, ports};
 use serde_json::Value;
 
-use crate::support::{ESKER, Standalone, client, ok};
+use crate::support::{ESKER, Standalone, client, ok, with_few_zeros};
 
 /// `CHECK SUBJECT` of the report's lines with this status.
 fn checks(output: &Output, status: &str) -> Vec<String> {
@@ -46,7 +46,7 @@ async fn checks_every_gateway_listener_zone_and_the_bucket() {
         // The mistake to find: both gateways advertise the address of the first.
         format!("gateway.listeners.outside.advertised=127.0.0.1:{}", outside[0]),
     ];
-    let spec = Spec { metadata: 1, bookies: 3, gateways: 2, data, esker: ESKER.into(), settings };
+    let spec = with_few_zeros(Spec { metadata: 1, bookies: 3, gateways: 2, data, esker: ESKER.into(), settings });
     let mut cluster = Cluster::start(spec).await.expect("the cluster starts");
     let (servers, ca, password) = (cluster.servers().join(","), cluster.ca(), password.to_string_lossy());
     let esker = |args: &[&str]| client(&servers, &ca, args).output().expect("the program starts");

@@ -12,7 +12,7 @@ use esker_metadata_core::conditions::names_partition;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, timeout};
 
-use crate::support::{ESKER, client, get, ok};
+use crate::support::{ESKER, client, get, ok, with_few_zeros};
 
 const PARTITIONS: u32 = 4;
 
@@ -76,7 +76,7 @@ async fn the_loss_of_one_zone_stops_nothing_and_the_loss_of_two_pages() {
     let mut settings = Zones::new(&["a", "a", "b", "c"]).settings(2);
     settings.push("bookie.journal.file-bytes=32MiB".to_owned());
     let data = folder.path().join("cluster");
-    let spec = Spec { metadata: 1, bookies: 4, gateways: 2, data, esker: ESKER.into(), settings };
+    let spec = with_few_zeros(Spec { metadata: 1, bookies: 4, gateways: 2, data, esker: ESKER.into(), settings });
     let mut cluster = Cluster::start(spec).await.expect("the cluster starts");
     let config = ClientConfig::new(cluster.servers(), Trust::CaFile(cluster.ca()));
     let client = Client::connect(config).await.expect("connected");
