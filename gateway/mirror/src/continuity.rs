@@ -41,7 +41,7 @@ impl Mirror {
         };
         let last = batch.records(DecodeLimits::default()).map_err(damaged)?.last().transpose().map_err(damaged)?;
         let Some(last) = last else { return Ok(History::Empty) };
-        let log = match self.source.fetch_one(route, last.offset, 1).await {
+        let log = match self.source.fetch_stored(route, last.offset, 1).await {
             Err(error) if error.code() == Some(code::OFFSET_OUT_OF_RANGE) => {
                 return Ok(match self.out_of_range(route, last.offset).await? {
                     OutOfRange::BelowLogStart(_) => History::Unverifiable,

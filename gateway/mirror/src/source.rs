@@ -37,7 +37,7 @@ use token::TokenCache;
 
 pub use admin::{Acl, Configs, acl};
 pub use error::{SECURITY_DISABLED, SourceError, accepted, printable};
-pub use fetch::{Fetch, Fetched};
+pub use fetch::{Fetch, Fetched, STORED_WAIT};
 pub use groups::{Committed, SourceGroup};
 pub use layout::{Layout, Route};
 pub use offsets::Bound;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::source::{Fetch, Fetched, Route, Source, SourceError};
+use crate::source::{Fetch, Fetched, Route, STORED_WAIT, Source, SourceError};
 
 const RESPONSE_BYTES: usize = 16 << 20;
 /// The lower limit holds a batch of Kafka's default maximum size.
@@ -134,7 +134,7 @@ impl Fetcher {
             wants.sort_by(|a, b| a.route.topic.cmp(&b.route.topic));
         }
         let limits = Fetch {
-            wait: Duration::from_millis(if need == Need::Tail { 200 } else { 500 }),
+            wait: if need == Need::Tail { Duration::from_millis(200) } else { STORED_WAIT },
             bytes_max: self.response_bytes,
             partition_bytes_max: (RESPONSE_BYTES / wants.len()).clamp(PARTITION_BYTES.0, PARTITION_BYTES.1),
         };

@@ -13,6 +13,9 @@ use super::layout::Route;
 
 const READ_COMMITTED: i8 = 1;
 const THROTTLE_MAX: Duration = Duration::from_secs(30);
+/// The wait of a fetch for records that exist. A broker that cannot read them from its disk or bucket within the wait returns
+/// nothing, and starts again with the next request.
+pub const STORED_WAIT: Duration = Duration::from_secs(5);
 /// Far above any real offset, so that arithmetic on a hostile one cannot overflow.
 pub const OFFSET_MAX: Offset = 1 << 60;
 
@@ -43,7 +46,16 @@ impl Source {
 
     /// Fetches from one partition. With `bytes_max` 1 the response has one batch.
     pub async fn fetch_one(&self, route: &Route, offset: Offset, bytes_max: usize) -> Fetched {
-        let limits = Fetch { wait: Duration::from_millis(500), bytes_max, partition_bytes_max: bytes_max };
+        self.fetch_within(route, offset, bytes_max, Duration::from_millis(500)).await
+    }
+
+    /// Like [`Source::fetch_one`], for an offset that is known to be below the last stable offset.
+    pub async fn fetch_stored(&self, route: &Route, offset: Offset, bytes_max: usize) -> Fetched {
+        self.fetch_within(route, offset, bytes_max, STORED_WAIT).await
+    }
+
+    async fn fetch_within(&self, route: &Route, offset: Offset, bytes_max: usize, wait: Duration) -> Fetched {
+        let limits = Fetch { wait, bytes_max, partition_bytes_max: bytes_max };
         self.fetch(&[(route, offset)], limits).await?.pop().unwrap_or(Ok(None))
     }
 }

@@ -60,6 +60,12 @@ async fn serve(
                     if request.auth_bytes == OAUTH_MESSAGE { Bytes::new() } else { "invalid_token".into() };
                 Response::SaslAuthenticate(sasl_authenticate::Response { auth_bytes, ..Default::default() })
             }
+            // It takes a second to read offset 7.
+            Request::Fetch(request)
+                if request.topics[0].partitions[0].fetch_offset == 7 && request.max_wait_ms < 1000 =>
+            {
+                Response::Fetch(fetch::Response::default())
+            }
             // Two more records wait for a follower.
             Request::ListOffsets(request) if request.replica_id != -1 => listed(3),
             _ => respond(api, &versions, topic_id, socket.local_addr()?.port()),
@@ -175,6 +181,14 @@ async fn a_source_with_unreplicated_records_is_not_drained() {
     let (mut drain, ends) = (Drain::default(), [Ends { last_stable, high_watermark, copied: 1 }]);
     assert!(!drain.observe::<AllRules>(Duration::ZERO, true, &ends));
     assert!(!drain.observe::<AllRules>(QUIET * 10, true, &ends));
+}
+
+#[tokio::test]
+async fn a_fetch_of_stored_records_waits_for_a_slow_broker() {
+    let source = broker(KAFKA_2_8.to_vec(), Uuid::default(), Arc::new(|_, _, _| ())).await;
+    let route = source.refresh().await.expect("metadata").route("t", 0).expect("a leader");
+    assert_eq!(source.fetch_one(&route, 7, 1).await, Ok(None));
+    assert!(source.fetch_stored(&route, 7, 1).await.expect("fetched").is_some());
 }
 
 #[tokio::test]

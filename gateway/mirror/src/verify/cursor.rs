@@ -142,7 +142,7 @@ async fn committed_batches(
     let route = source.layout().route(topic, index)?;
     let no_progress =
         || SourceError::rejected(format!("Fetch of {route} at offset {from}"), code::OFFSET_NOT_AVAILABLE);
-    let log = source.fetch_one(&route, from, FETCH_BYTES).await?.ok_or_else(no_progress)?;
+    let log = source.fetch_stored(&route, from, FETCH_BYTES).await?.ok_or_else(no_progress)?;
     let failed = |error: &dyn std::error::Error| Error::Rejected(format!("source: {route}: {error}"));
     // The range can start inside a batch.
     let first = BatchHeader::parse(&log.records).map_or(from, |header| header.base_offset.clamp(0, from));
