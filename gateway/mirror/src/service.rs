@@ -205,7 +205,8 @@ impl Mirror {
             let lag = metrics.show_positions(&positions, &mut shown);
             // The lag of these partitions is not known yet.
             let starting = positions.iter().filter(|(_, at)| at.source_end.is_none() && !at.stopped).count();
-            let left = time_left.observe(Instant::now(), lag).filter(|_| starting == 0);
+            let stopped = positions.iter().filter(|(_, at)| at.stopped).count();
+            let left = time_left.observe(Instant::now(), lag).filter(|_| starting + stopped == 0);
             metrics.seconds_left.set(left.map_or(-1, |left| i64::try_from(left.as_secs()).unwrap_or(i64::MAX)));
             metrics.source_up.set(self.source.is_up().into());
             metrics.buffer_bytes.set(self.source.buffered_bytes() as i64);
@@ -216,7 +217,7 @@ impl Mirror {
                 let time_left = left.map_or_else(|| "unknown".to_owned(), |left| Spoken(left).to_string());
                 match (is_behind, was_behind) {
                     (true, _) => {
-                        tracing::info!(lag_records = lag, starting, bytes_per_second, time_left, "catching up")
+                        tracing::info!(lag_records = lag, starting, stopped, bytes_per_second, time_left, "catching up")
                     }
                     (false, true) => tracing::info!(partitions = positions.len(), "caught up with the source"),
                     (false, false) => {}

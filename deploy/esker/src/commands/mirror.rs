@@ -202,6 +202,11 @@ async fn failover(patterns: &[String], yes: bool, connect: &Connect, output: &Ou
         vec![topic.topic.clone(), topic.lag_records.map_or_else(|| "unknown".to_owned(), text::number), reported]
     });
     eprintln!("{}", table::lines(&["TOPIC", "LAST KNOWN LAG", "REPORTED"], &rows.collect::<Vec<_>>()).trim_end());
+    for topic in &topics {
+        if let Some(reason) = topic.partitions.iter().find_map(|partition| partition.stopped.as_ref()) {
+            eprintln!("{} is not being copied, so its lag can be higher: {}", topic.topic, text::on_a_line(reason));
+        }
+    }
     eprintln!(
         "Records that the mirror has not copied are lost. If the source is reachable, use `esker mirror promote`."
     );

@@ -21,7 +21,7 @@ use super::metrics::{Metrics, Position};
 use crate::continuity::{DIVERGED, DIVERGED_EARLIER, History, OutOfRange};
 use crate::error::{Error, Result};
 use crate::mirror::{Mirror, Topic, now_ms};
-use crate::source::{Fetched, Route, SourceError};
+use crate::source::{Bound, Fetched, Route, SourceError};
 
 /// A stopped partition is retried this often, and a beacon reports to its leader on the target.
 const TICK: Duration = Duration::from_secs(2);
@@ -165,6 +165,7 @@ impl Copier {
         }
         let report = async {
             let mut writer = self.open().await?;
+            self.measure_lag(writer.opened().end).await;
             let mut request = MirrorAppend::new(writer.opened().end, writer.opened().end);
             request.source_end = self.position.lock().source_end.or(writer.opened().source_end);
             request.stopped = reason.to_owned();
@@ -175,6 +176,20 @@ impl Copier {
         self.reported_stop =
             matches!((listed, outcome), (Ok(()), Ok(Ok(_)))).then(|| (reason.to_owned(), Instant::now()));
         sleep_until(until).await;
+    }
+
+    /// A stopped partition does not fetch, so its lag would stay as it was.
+    async fn measure_lag(&self, copied: Offset) {
+        let (source, layout) = (&self.shared.mirror.source, self.shared.mirror.source.layout());
+        if source.is_up()
+            && self.topic.check_source(&layout).is_ok()
+            && let Ok(route) = layout.route(&self.topic.at_source, self.index)
+            && let Ok(_turn) = self.shared.comparisons.try_acquire()
+            && let Ok(Ok(end)) = timeout(TICK, source.offset(&route, Bound::HighWatermark)).await
+        {
+            let mut position = self.position.lock();
+            (position.source_end, position.copied) = (Some(end), position.copied.max(copied));
+        }
     }
 
     async fn set_diverged(&self, has_diverged: bool) -> Result<()> {

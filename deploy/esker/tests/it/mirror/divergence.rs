@@ -74,7 +74,10 @@ async fn a_truncated_rewritten_or_recreated_source_stops_only_its_partitions() {
     target.fails(&["mirror", "promote", file, "rewritten", "--producers-stopped"], &["has stopped", "diverged"]);
     let mut mirror = target.mirror(file).await;
     await_metric(&mirror, "esker_mirror_partitions{state=\"stopped\"} 3");
+    await_metric(&mirror, "esker_mirror_lag_records{topic=\"rewritten\"} 1");
+    await_metric(&mirror, "esker_mirror_seconds_left -1");
     await_metric(&mirror, "esker_mirror_copied_records_total 0");
+    target.fails(&["mirror", "failover", "rewritten"], &["rewritten is not being copied"]);
     mirror.stop().await.expect("stops by itself");
 }
 
