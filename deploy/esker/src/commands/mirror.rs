@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::{connect, force_close, table};
 use crate::args::{self, Clusters, Connect, Output};
 use crate::http::Door;
-use crate::{limits, logging, roles};
+use crate::{limits, logging, memory, roles};
 
 /// A mirror has one stream for each partition, and one core encrypts each connection.
 const CONNECTIONS_PER_GATEWAY: usize = 4;
@@ -112,6 +112,7 @@ async fn serve(clusters: &Clusters, http: Option<&str>) -> Result<()> {
     let config = load(clusters)?;
     logging::start("info");
     limits::raise();
+    memory::avoid_huge_pages();
     let cancel = cancelled_by_signal();
     let (mut registry, connected) = (Registry::default(), Arc::new(AtomicBool::new(false)));
     let metrics = Metrics::new(&mut registry);
