@@ -1,6 +1,7 @@
 //! Copies one partition back to the source.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use esker_client::{Fetched, Reader, Start};
@@ -25,6 +26,8 @@ const OVERLAP: Offset = 1000;
 const BATCH_BYTES: usize = 512 << 10;
 /// Longer than the timeout of a request, so that one with an unknown outcome has ended before the source's end is read again.
 const SETTLE: Duration = Duration::from_secs(35);
+/// After any other interruption, such as a change of leader.
+const PAUSE: Duration = Duration::from_millis(500);
 
 pub struct Returner {
     mirror: Mirror,
@@ -86,10 +89,11 @@ impl Returner {
     /// Copies until it is cancelled, which takes effect between two requests.
     pub async fn run(self) -> Result<()> {
         loop {
-            match self.copy().await {
+            let unanswered = Arc::new(AtomicBool::new(false));
+            match self.copy(unanswered.clone()).await {
                 Err(error) if error.retriable() => {
                     tracing::warn!(topic = self.topic.name(), partition = self.index, %error, "copying back is interrupted");
-                    sleep(SETTLE).await;
+                    sleep(if unanswered.load(Ordering::Relaxed) { SETTLE } else { PAUSE }).await;
                     if self.cancel.is_cancelled() {
                         return Ok(());
                     }
@@ -99,7 +103,7 @@ impl Returner {
         }
     }
 
-    async fn copy(&self) -> Result<()> {
+    async fn copy(&self, unanswered: Arc<AtomicBool>) -> Result<()> {
         let (source, topic) = (&self.mirror.source, &*self.topic);
         let turn = self.turns.acquire().await;
         topic.check_source(&source.layout())?;
@@ -118,7 +122,7 @@ impl Returner {
             .and_then(|bytes| bytes.parse().ok())
             .unwrap_or(BATCH_BYTES)
             .min(BATCH_BYTES);
-        let mut producer = Producer::new(source.clone(), topic.at_source.clone(), self.index, end);
+        let mut producer = Producer::new(source.clone(), topic.at_source.clone(), self.index, end, unanswered);
         let mut reader = self.mirror.target.reader(topic.name(), self.index, Start::Offset(end));
         // Cancel safe: a dropped `next` has taken nothing.
         while let Some(Some(fetched)) = self.cancel.run_until_cancelled(reader.next()).await {

@@ -1,5 +1,7 @@
 //! Appends to one partition of the source, one request at a time, and checks where each append lands.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use esker_kafka::{Records, code, init_producer_id, produce, write_txn_markers};
@@ -28,11 +30,13 @@ pub struct Producer {
     stamp: Option<ProducerStamp>,
     /// Markers use an id of their own, so that they do not touch the sequence numbers.
     marker_stamp: Option<ProducerStamp>,
+    /// Set if a write got no response, so that the source may still append it.
+    unanswered: Arc<AtomicBool>,
 }
 
 impl Producer {
-    pub fn new(source: Source, topic: String, index: u32, end: Offset) -> Self {
-        Self { source, topic, index, end, stamp: None, marker_stamp: None }
+    pub fn new(source: Source, topic: String, index: u32, end: Offset, unanswered: Arc<AtomicBool>) -> Self {
+        Self { source, topic, index, end, stamp: None, marker_stamp: None, unanswered }
     }
 
     pub fn end(&self) -> Offset {
@@ -129,6 +133,10 @@ impl Producer {
         }
     }
 
+    fn note_unanswered(&self) {
+        self.unanswered.store(true, Ordering::Relaxed);
+    }
+
     /// Returns the offset of the first record.
     async fn send(&self, batch: &Batch) -> Result<Offset, SourceError> {
         let route = self.source.layout().route(&self.topic, self.index)?;
@@ -141,7 +149,7 @@ impl Producer {
         };
         let request =
             produce::Request { transactional_id: None, acks: -1, timeout_ms: TIMEOUT_MS, topic_data: vec![topic] };
-        let response = self.source.call(&route.address, request).await?;
+        let response = self.source.call(&route.address, request).await.inspect_err(|_| self.note_unanswered())?;
         let what = || format!("Produce to {route}");
         let result = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
         let result = result.ok_or_else(|| SourceError::rejected(what(), code::UNKNOWN_SERVER_ERROR))?;
@@ -160,8 +168,8 @@ impl Producer {
             }],
             coordinator_epoch: 0,
         };
-        let response =
-            self.source.call(&route.address, write_txn_markers::Request { markers: vec![marker; count] }).await?;
+        let request = write_txn_markers::Request { markers: vec![marker; count] };
+        let response = self.source.call(&route.address, request).await.inspect_err(|_| self.note_unanswered())?;
         let mut results = response.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
         results.try_for_each(|result| accepted(result.error_code, None, || format!("WriteTxnMarkers to {route}")))
     }
