@@ -5,9 +5,11 @@ import random
 import shutil
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.request
+from collections.abc import Callable
 
 PATIENCE = 60  # seconds: far longer than a start takes
 
@@ -25,6 +27,14 @@ def free_ports(count):
             except OSError:
                 pass
     return list(ports)
+
+
+def wait_for(what: str, condition: Callable[[], bool], seconds: float = 900) -> None:
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
+            sys.exit(f"timed out waiting until {what}")
+        time.sleep(0.5)
 
 
 def wait_ready(process, http):

@@ -21,10 +21,9 @@ import tempfile
 import threading
 import time
 import urllib.request
-from collections.abc import Callable
 from dataclasses import dataclass
 
-from brokers import free_ports, wait_ready
+from brokers import free_ports, wait_for, wait_ready
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
@@ -47,14 +46,6 @@ class Result:
     amplification: float
     read_ahead: int  # bytes, the highest sample
     resident: int  # bytes, the peak of the whole process
-
-
-def wait_for(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        if time.monotonic() > deadline:
-            sys.exit(f"timed out waiting until {what}")
-        time.sleep(0.5)
 
 
 class Rig:

@@ -17,11 +17,11 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import astuple, dataclass
 
-from brokers import free_ports, wait_ready
+from brokers import free_ports, wait_for, wait_ready
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
@@ -43,14 +43,6 @@ class Counts:
 
     def since(self, before: "Counts") -> "Counts":
         return Counts(*(now - then for now, then in zip(astuple(self), astuple(before), strict=True)))
-
-
-def wait_for(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        if time.monotonic() > deadline:
-            sys.exit(f"timed out waiting until {what}")
-        time.sleep(0.5)
 
 
 @contextmanager

@@ -13,12 +13,12 @@ import re
 import resource
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import Barrier
 from typing import Any
 
-from brokers import Esker
+from brokers import Esker, wait_for
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
@@ -39,17 +39,10 @@ def serving(program: str, partitions: int) -> Iterator[Esker]:
         esker(program, broker, "topic", "create", TOPIC, "--partitions", str(partitions))
         admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
         latest = {TopicPartition(TOPIC, index): OffsetSpec.latest() for index in range(partitions)}
-        wait_for(lambda: not any(offset.exception(PATIENCE) for offset in admin.list_offsets(latest).values()))
+        wait_for("the partitions have leaders", lambda: not any(each.exception(PATIENCE) for each in admin.list_offsets(latest).values()))
         yield broker
     finally:
         broker.stop()
-
-
-def wait_for(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline, "timed out"
-        time.sleep(0.5)
 
 
 def cpu_seconds(broker: Esker) -> float:
