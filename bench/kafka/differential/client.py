@@ -81,9 +81,10 @@ class Client:
         return self.brokers[0]
 
     def max_version(self, message: Any) -> int:
+        """-1 if the broker does not serve the request."""
         if not self.versions:
             self.versions = {each.api_key: each.max_version for each in self.call(self.any_broker, ApiVersionsRequest, 0, {}).api_keys}
-        return self.versions[message.API_KEY]
+        return self.versions.get(message.API_KEY, -1)
 
     def metadata(self, topic: str, broker: Address) -> Any:
         """The topic as one broker reports it, with or without an error."""

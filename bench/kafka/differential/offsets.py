@@ -25,7 +25,8 @@ def offsets(world: World, step: Step) -> None:
     """`at` is a kind or a time."""
     partition, at = world.partition(step), step.args["at"]
     value, since = KINDS.get(at) or (timestamp(at, world.began_ms), 1)
-    version = min(max(int(step.args.get("version", 7)), since), world.esker.max_version(ListOffsetsRequest))
+    served = min(client.max_version(ListOffsetsRequest) for client in (world.kafka, world.esker))
+    version = min(max(int(step.args.get("version", 7)), since), served)
     if version < since:
         raise NotApplicable
     committed = step.args.get("isolation") == "committed" and version >= 2

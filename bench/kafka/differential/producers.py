@@ -27,7 +27,7 @@ Records = list[tuple[int, bytes | None, bytes | None, list[tuple[str, bytes | No
 def producer_of(world: World, name: str, timeout_ms: int = LONG_TIMEOUT_MS) -> Producer:
     if name not in world.producers:
         producer = Producer(None if name in ("plain", "idempotent") else world.name(name), implicit=not name.endswith("v1"))
-        for client in (world.kafka, world.esker):
+        for client in world.writable:
             producer.identity[client] = (-1, -1) if name == "plain" else init(client, producer, timeout_ms)
         world.producers[name] = producer
     return world.producers[name]
@@ -138,7 +138,7 @@ def wait_for_state(world: World, producer: Producer, state: str) -> None:
         fields = {"transactional_ids": [producer.transactional_id]}
         return client.call(coordinator(client, producer), DescribeTransactionsRequest, 0, fields, lambda each: each.transaction_states[0])
 
-    for client in (world.kafka, world.esker):
+    for client in world.writable:
         wait_for(f"{client.name}: a transaction does not end", partial(describe, client), lambda found: found.transaction_state == state)
 
 
@@ -180,7 +180,8 @@ def time_out(world: World, step: Step) -> None:
 
     world.both("the result of Produce", write)
     wait_for_state(world, producer, "CompleteAbort")
-    kafka, esker = (end_request(client, producer, True) for client in (world.kafka, world.esker))
+    results = [end_request(client, producer, True) for client in world.writable]
+    kafka, esker = results[0], results[-1]
     if producer.implicit and (kafka, esker) == ("INVALID_TXN_STATE", "PRODUCER_FENCED"):
         world.tolerate(Difference.TIMED_OUT)
     elif kafka != esker:

@@ -135,21 +135,25 @@ class Runner:
 
     def run_script(self, script: Script, cluster: Cluster, rendezvous: Rendezvous, outcome: Outcome) -> None:
         world = World(self.kafka, cluster, rendezvous.together)
-        outcome.counts = world.counts
-        skipped = {"cluster"}
-        try:
-            for index, step in enumerate(script):
-                try:
-                    if step.verb not in skipped:
-                        STEPS[step.verb](world, step)
-                        world.counts[step.verb] += 1
-                except NotApplicable:
-                    pass
-                except Exception as error:
-                    outcome.fail(error, index, f"[{world.prefix}] ")
-                    if step.verb not in READS:
-                        break
-                    skipped.add(step.verb)
-        finally:
-            rendezvous.leave()
-            world.close()
+        run_steps(world, script, lambda step: STEPS[step.verb](world, step), rendezvous, outcome)
+
+
+def run_steps(world: World, script: Script, run: Callable[[Step], None], rendezvous: Rendezvous, outcome: Outcome) -> None:
+    outcome.counts = world.counts
+    skipped = {"cluster"}
+    try:
+        for index, step in enumerate(script):
+            try:
+                if step.verb not in skipped:
+                    run(step)
+                    world.counts[step.verb] += 1
+            except NotApplicable:
+                pass
+            except Exception as error:
+                outcome.fail(error, index, f"[{world.prefix}] ")
+                if step.verb not in READS:
+                    break
+                skipped.add(step.verb)
+    finally:
+        rendezvous.leave()
+        world.close()

@@ -23,6 +23,12 @@ GROUP_RESOURCE, ATTEMPTS_MAX = 32, 3
 libs = Path()
 
 
+class ShareFetch:
+    """kafka-python lacks this request."""
+
+    API_KEY = 78
+
+
 def configure(client: Client, group: str, settings: dict[str, str]) -> None:
     resource = {"resource_type": GROUP_RESOURCE, "resource_name": group}
     configs = [{"name": key, "config_operation": 0, "value": value} for key, value in settings.items()]
@@ -54,6 +60,9 @@ def share(world: World, step: Step) -> None:
                     for attempt in range({"o": 2, "x": ATTEMPTS_MAX}.get(acks[each.offset % len(acks)], 1))]
         if not expected and log is partition.kafka:
             raise NotApplicable
+        # Kafka 3.9 is a source of mirrors, and has no share groups.
+        if log is partition.kafka and log.client.max_version(ShareFetch) < 0:
+            return
         group = world.name(uuid.uuid4().hex[:8])
         configure(log.client, group, {
             "share.auto.offset.reset": "earliest", "share.isolation.level": "read_committed" if committed else "read_uncommitted",

@@ -85,7 +85,7 @@ def config(world: World, step: Step) -> None:
     if world.both("the result of a configuration change", lambda client: alter(client, topic.name, step.args)) != "NONE":
         return
     topic.config = {key: value for key, value in (topic.config | step.args).items() if value != DEFAULT}
-    for client in (world.kafka, world.esker):
+    for client in world.writable:
         # A broker reports a change shortly before it applies it, and applies changes in order: so wait for a second one.
         wait_for_config(client, topic.name, step.args)
         barrier = {"flush.ms": str(next(barriers))}

@@ -52,6 +52,8 @@ class World:
         self.cluster, self.together = cluster, together
         self.kafka = Client("Kafka", [kafka])
         self.esker = Client("Esker", [cluster.addresses[gateway, "kafka"] for gateway in GATEWAYS])
+        # The brokers that get writes and configuration changes. For a mirror topic that is Kafka alone.
+        self.writable = [self.kafka, self.esker]
         self.console = Console({cluster.addresses[gateway, "kafka"]: cluster.addresses[gateway, "console"] for gateway in GATEWAYS})
         self.prefix, self.began_ms = uuid.uuid4().hex[:10], int(time.time() * 1000)
         self.topics: dict[str, Topic] = {}
@@ -82,9 +84,10 @@ class World:
 
     def both(self, what: str, request: Callable[[Client], T]) -> T:
         """Sends a request to both brokers, whose results must be equal."""
-        kafka, esker = request(self.kafka), request(self.esker)
-        if kafka != esker:
-            raise Failure(f"{what} differs", f"Kafka {kafka}, Esker {esker}")
+        kafka, *others = map(request, self.writable)
+        for esker in others:
+            if kafka != esker:
+                raise Failure(f"{what} differs", f"Kafka {kafka}, Esker {esker}")
         return kafka
 
     def tolerate(self, difference: Difference) -> None:

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -57,4 +58,26 @@ func (franz) read(ctx context.Context, bootstrap, topic string, partition, count
 		})
 	}
 	return found, nil
+}
+
+func franzMember(ctx context.Context, bootstrap, topic, group string, count int) error {
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic),
+		kgo.DisableAutoCommit(), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	var found []*kgo.Record
+	for len(found) < count {
+		fetches := client.PollRecords(ctx, count-len(found))
+		if err := fetches.Err(); err != nil {
+			return fmt.Errorf("%d records of %d: %w", len(found), count, err)
+		}
+		found = append(found, fetches.Records()...)
+	}
+	for _, got := range found {
+		fmt.Println(got.Partition, got.Offset)
+	}
+	return client.CommitRecords(ctx, found...)
 }

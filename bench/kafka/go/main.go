@@ -4,6 +4,8 @@
 //	ring franz|kafka-go read BOOTSTRAP TOPIC PARTITION COUNT    records on stdout, with offsets
 //	ring kafka-go group BOOTSTRAP TOPIC range|roundrobin COUNT  a group that grows and shrinks while it reads the topic's COUNT
 //	                                                            records
+//	ring franz member BOOTSTRAP TOPIC GROUP COUNT               reads COUNT committed records in GROUP, prints partition and
+//	                                                            offset, commits
 //	ring franz|kafka-go login:MECHANISM BOOTSTRAP TOPIC AUTHORITY USER:PASSWORD   one record, over TLS
 //
 // One record per line: [offset TAB] timestamp in ms TAB key TAB value TAB name:value;name:value - texts as hexadecimal, null as "-".
@@ -69,10 +71,13 @@ func run(args []string) error {
 		user, password, _ := strings.Cut(args[5], ":")
 		return client.login(ctx, mechanism, args[2], args[3], roots, user, password)
 	}
-	if args[1] == "group" {
+	if args[1] == "group" || args[1] == "member" {
 		count, err := strconv.Atoi(args[5])
 		if err != nil {
 			return err
+		}
+		if args[1] == "member" {
+			return franzMember(ctx, args[2], args[3], args[4], count)
 		}
 		return group(ctx, args[2], args[3], args[4], count)
 	}

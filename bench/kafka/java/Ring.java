@@ -5,6 +5,7 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
+import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
@@ -20,6 +21,7 @@ import java.util.stream.Collectors;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
@@ -35,6 +37,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * Ring write BOOTSTRAP TOPIC PARTITION CODEC     records on stdin
  * Ring read BOOTSTRAP TOPIC PARTITION COUNT      records on stdout, with offsets
  * Ring live BOOTSTRAP TOPIC                      one producer for all of stdin: for each line so many records to partition 0
+ * Ring member BOOTSTRAP TOPIC GROUP COUNT        reads COUNT committed records in GROUP, prints partition and offset, commits
  * Ring group BOOTSTRAP TOPIC PROTOCOL COUNT      a group that grows and shrinks while it reads the topic's COUNT records;
  *                                                PROTOCOL is consumer, or the name of a classic assignor's class; members take
  *                                                turns if there are several with _ between
@@ -52,6 +55,7 @@ public final class Ring {
             case "write" -> write(args[1], args[2], Integer.parseInt(args[3]), args[4]);
             case "read" -> read(args[1], args[2], Integer.parseInt(args[3]), Integer.parseInt(args[4]));
             case "live" -> live(args[1], args[2]);
+            case "member" -> member(args[1], args[2], args[3], Integer.parseInt(args[4]));
             case "group" -> new Group(args[1], args[2], args[3], Integer.parseInt(args[4])).run();
             default -> throw new IllegalArgumentException(args[0]);
         }
@@ -103,6 +107,25 @@ public final class Ring {
             }
         }
         out.flush();
+    }
+
+    private static void member(String bootstrap, String topic, String group, int count) {
+        var config = Map.of("group.id", group, "isolation.level", "read_committed", "max.poll.records", "1");
+        try (var consumer = consumer(bootstrap, config)) {
+            consumer.subscribe(List.of(topic));
+            // Without arguments, commitSync leaves out a partition whose position is being validated after a change of leader.
+            Map<TopicPartition, OffsetAndMetadata> next = new HashMap<>();
+            long until = System.nanoTime() + PATIENCE.toNanos();
+            for (int found = 0; found < count && System.nanoTime() < until; ) {
+                for (var record : consumer.poll(Duration.ofMillis(500))) {
+                    System.out.println(record.partition() + " " + record.offset());
+                    var position = new OffsetAndMetadata(record.offset() + 1, record.leaderEpoch(), "");
+                    next.put(new TopicPartition(topic, record.partition()), position);
+                    found++;
+                }
+            }
+            consumer.commitSync(next);
+        }
     }
 
     /** Answers each line when its records are stored, or with what went wrong. */

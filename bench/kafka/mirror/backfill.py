@@ -5,16 +5,24 @@ import os
 import re
 import statistics
 import subprocess
+import threading
 import time
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
+import connect
+from brokers import free_ports
 from cluster import Cluster
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import OffsetSpec
 from failure import PATIENCE, Failure
-from scene import Scene
+from scene import Scene, expect
 
 RECORD_BYTES = 1024
+# The manual's limits for one mirror process with 2,000 partitions.
+BUFFER_MIB_MAX, MEMORY_MIB_MAX = 256, 512
 MIRROR_MAKER = """\
 clusters = old, new
 old.bootstrap.servers = {old}
@@ -89,10 +97,11 @@ def backfill(scene: Scene) -> str:
 
         # The alias names the copy, and the offsets of the connector.
         settings = MIRROR_MAKER.replace("old", f"old{turn}").format(
-            **{f"old{turn}": scene.source.bootstrap}, new=scene.target, topic=topic, tasks=os.cpu_count())
+            **{f"old{turn}": scene.source.bootstrap}, new=scene.new.bootstrap, topic=topic, tasks=os.cpu_count())
         (scene.directory / "mm2.properties").write_text(settings)
         main = "org.apache.kafka.connect.mirror.MirrorMaker"
-        scene.spawn("java", "-Xmx2g", "-cp", f"{scene.args.mirror_maker}/*", main, scene.directory / "mm2.properties", "--clusters", "new")
+        java = ["java", "-Xmx2g", "-cp", connect.libraries(scene.args)]
+        scene.spawn("mirror-maker", *java, main, scene.directory / "mm2.properties", "--clusters", "new")
         rates["MirrorMaker 2"].append(rate(scene, f"old{turn}.{topic}", partitions, records))
         scene.stop()
         for name in (f"own-{turn}", f"turn-{turn}.{topic}", f"old{turn}.{topic}"):
@@ -106,7 +115,28 @@ def wide(scene: Scene) -> str:
     topic, partitions, records = "wide-events", scene.args.partitions, scene.args.megabytes * 1_000_000 // RECORD_BYTES
     fill(scene, topic, partitions, records, 1)
     scene.configure("wide")
-    process = scene.run()
-    found = rate(scene, topic, partitions, records)
-    peak = re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text())
-    return f"{partitions} partitions at {found:.0f} MB/s; the mirror's peak memory is {int(peak[0]) // 1024} MiB, with 256 MiB of buffers"
+    address, done = f"127.0.0.1:{free_ports(1)[0]}", threading.Event()
+    process = scene.run("--http", address)
+
+    def buffer_samples() -> list[int]:
+        samples: list[int] = []
+        while not done.wait(0.05):
+            with suppress(OSError):
+                page = urllib.request.urlopen(f"http://{address}/metrics", timeout=PATIENCE).read()
+                samples += map(int, re.findall(rb"^esker_mirror_buffer_bytes (\d+)", page, re.MULTILINE))
+        return samples
+
+    with ThreadPoolExecutor() as pool:
+        samples = pool.submit(buffer_samples)
+        try:
+            found = rate(scene, topic, partitions, records)
+        finally:
+            done.set()
+    buffers = max(samples.result()) >> 20
+    memory = int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text())[0]) >> 10
+    seen = f"{partitions} partitions at {found:.0f} MB/s, with at most {buffers} MiB of buffers and {memory} MiB of memory"
+    if buffers > BUFFER_MIB_MAX or memory > MEMORY_MIB_MAX:
+        raise Failure("the mirror uses too much memory", seen)
+    status, lines = scene.attempt("verify")
+    expect("the copy differs", (status, sum(line["records"] for line in lines)), (0, records))
+    return seen

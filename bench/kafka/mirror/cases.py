@@ -1,10 +1,11 @@
 """What a user does with `esker mirror`. Each case returns a line about what it saw."""
 
 import itertools
+import json
 import os
 import random
 import re
-import subprocess
+import signal
 import threading
 import time
 import urllib.request
@@ -64,6 +65,22 @@ def object_reads(scene: Scene) -> float:
     return sum(float(found) for page in pages for found in re.findall(rb"^esker_gateway_object_reads\S* (\S+)", page, re.MULTILINE))
 
 
+def evict(scene: Scene, topics: dict[str, int]) -> None:
+    """Leaves the first segment of each partition in the bucket alone. Bookies keep the newest closed one, so there must be two."""
+    scene.esker("cluster", "flush")
+    for topic in topics:
+        scene.new.alter(topic, {"local.retention.ms": "0"})
+
+    def on_bookies() -> list[str]:
+        urls = [f"http://{scene.cluster.address(GATEWAYS[0], 'console')}/api/v1/topics/{topic}/segments?partition={index}"
+                for topic, count in topics.items() for index in range(count)]
+        return [url for url in urls if json.load(urllib.request.urlopen(url, timeout=PATIENCE))["segments"][0]["bookies"]]
+
+    wait_for("bookies keep offloaded segments", on_bookies, lambda left: not left, pause_max=1)
+    # Empties the caches.
+    scene.cluster.kill("gateway")
+
+
 def copy(scene: Scene) -> str:
     old, done = scene.old, threading.Event()
     topics = {f"copy-{name}": 3 for name in [*CODECS, "transactions"]} | {"copy-append-time": 1, "copy-trimmed": 1}
@@ -91,10 +108,11 @@ def copy(scene: Scene) -> str:
         rounds = itertools.takewhile(lambda _: not done.wait(0.1), itertools.count())
         writers = [pool.submit(produce), pool.submit(transact, old, "copy-transactions", 3, rounds)]
         try:
-            first, _ = scene.run(), scene.run()
-            scene.catch_up("copy-trimmed", "copy-compacted")
-            first.kill()
-            scene.cluster.kill(GATEWAYS[0])
+            with scene.leaders_moving(topics):
+                first, _ = scene.run(), scene.run()
+                scene.catch_up("copy-trimmed", "copy-compacted")
+                first.kill()
+                scene.cluster.kill(GATEWAYS[0])
             leader = old.leaders("copy-transactions")[0]
             scene.source.stop([leader])
             wait_for("Kafka elects no leader", lambda: old.leaders("copy-transactions")[0], lambda now: now not in (leader, -1))
@@ -105,21 +123,38 @@ def copy(scene: Scene) -> str:
         for writer in writers:
             writer.result()
     scene.catch_up(*topics)
-    wanted = scene.compare("live", topics)
+    # A second segment in every partition.
+    scene.esker("cluster", "flush")
+    producer = old.producer()
+    for topic, partitions in topics.items():
+        for index in range(partitions):
+            producer.produce(topic, "last", "last", index)
+    expect("records are not acknowledged", producer.flush(PATIENCE), 0)
+    scene.catch_up(*topics)
+    wanted = scene.compare("at the source", topics)
     expect("nothing was aborted", wanted[0]["copy-transactions", 0] != wanted[1]["copy-transactions", 0], True)
-    wait_for("the log start does not follow", lambda: scene.new.offsets("copy-trimmed"), lambda found: found == (7, 10))
+    wait_for("the log start does not follow", lambda: scene.new.offsets("copy-trimmed"), lambda found: found == (7, 11))
     for key in ["retention.ms", "message.timestamp.type", "max.message.bytes", "cleanup.policy"]:
         expect(f"{key} differs", scene.new.configs("copy-append-time")[key], old.configs("copy-append-time")[key])
     lookups = {topic: old.seek(topic, wanted[0][topic, 0]) for topic in topics}
-    expect("lookups differ", {topic: scene.new.seek(topic, wanted[0][topic, 0]) for topic in topics}, lookups)
+    printed = [old.kcat(topics, committed) for committed in (False, True)]
+    expect("kcat misses records", sum(map(len, printed[0].values())), sum(map(len, wanted[0].values())))
+
+    def agree(where: str) -> None:
+        scene.expect_target(where, topics, wanted)
+        for committed in (False, True):
+            expect_records(f"kcat, {where}, committed={committed}", scene.new.kcat(topics, committed), printed[committed])
+        expect(f"lookups differ {where}", {topic: scene.new.seek(topic, wanted[0][topic, 0]) for topic in topics}, lookups)
+
+    agree("on bookies")
     scene.mirror("verify")
     scene.stop()
-    scene.esker("cluster", "flush")
-    scene.cluster.restore()
-    scene.expect_target("after recover", topics, wanted)
-    expect("lookups in the bucket differ", {topic: scene.new.seek(topic, wanted[0][topic, 0]) for topic in topics}, lookups)
+    evict(scene, topics)
+    agree("in the bucket")
     expect("the bucket was read", object_reads(scene) > 0, True)
-    return f"{sum(map(len, wanted[0].values()))} records agree, also from the bucket after `esker recover`"
+    scene.cluster.restore()
+    agree("after recover")
+    return f"{sum(map(len, wanted[0].values()))} records agree: on bookies, in the bucket, and after `esker recover`"
 
 
 def promote(scene: Scene) -> str:
@@ -152,10 +187,11 @@ def promote(scene: Scene) -> str:
             consumer = old.consumer("promote-billing")
             consumer.commit(offsets=[TopicPartition(topic, index, 3) for index in range(partitions)], asynchronous=False)
             consumer.close()
-            wait_for("the mirror lags", lambda: scene.attempt("status")[1], lambda got: got and got[0]["lag_records"] < 2 * partitions)
-            started = time.monotonic()
-            scene.mirror("promote", topic)
-            seconds = time.monotonic() - started
+            with scene.leaders_moving({topic: partitions}):
+                scene.mirror("status", "--wait", f"{PATIENCE}s")
+                started = time.monotonic()
+                scene.mirror("promote", topic)
+                seconds = time.monotonic() - started
             writer.result(PATIENCE)
             before, writer = len(acked), pool.submit(produce, new)
             wait_for("Esker acknowledges nothing", lambda: len(acked), lambda count: count > before + partitions)
@@ -182,19 +218,47 @@ def promote(scene: Scene) -> str:
     return f"{len(acked)} acked records are there once; promote took {seconds:.1f} s for {partitions} partitions (goal: 5 s)"
 
 
+def unreplicated(scene: Scene) -> str:
+    """Records with acks=1 are acknowledged above the high watermark while a follower is stalled. The promotion must wait for them."""
+    old, topic, values = scene.old, "unreplicated-orders", [str(number) for number in range(5)]
+    old.create(topic)
+    scene.configure("unreplicated")
+    scene.run()
+    scene.catch_up(topic)
+    (leader,) = old.leaders(topic)
+    producer, errors = old.producer({"enable.idempotence": False, "acks": 1}), []
+    producer.list_topics(topic, PATIENCE)
+    follower = scene.source.processes[next(node for node in reversed(scene.source.processes) if node != leader)]
+    follower.send_signal(signal.SIGSTOP)
+    try:
+        for value in values:
+            producer.produce(topic, value, on_delivery=lambda error, _: errors.append(error))
+        producer.flush(PATIENCE)
+        expect("a write failed", errors, [None] * len(values))
+        scene.mirror("promote", topic, "--producers-stopped")
+    finally:
+        follower.send_signal(signal.SIGCONT)
+    expect("acked records stay behind", [record[4].decode() for record in scene.new.read({topic: 1})[topic, 0]], values)
+    return f"Esker has the {len(values)} records that one replica lacked"
+
+
 def back(scene: Scene) -> str:
     old, topic = scene.old, "back-orders"
     old.create(topic, 2)
     transact(old, topic, 2, range(4))
     scene.configure("back")
     scene.run()
-    scene.catch_up(topic)
-    scene.mirror("promote", topic)
-    transact(scene.new, topic, 2, range(10, 18))
-    scene.mirror("back", topic, "--finish")
+    with scene.leaders_moving({topic: 2}):
+        scene.catch_up(topic)
+        scene.mirror("promote", topic)
+        transact(scene.new, topic, 2, range(10, 18))
+        scene.mirror("back", topic, "--finish")
+    # A new leader reports its high watermark a moment later.
+    ends = [scene.new.offsets(topic, index) for index in range(2)]
+    wait_for("the ends differ", lambda: [old.offsets(topic, index) for index in range(2)], lambda found: found == ends)
     wanted = scene.new.read({topic: 2})
     expect_records("back at the source", old.read({topic: 2}), wanted)
-    expect("the ends differ", [old.offsets(topic, index) for index in range(2)], [scene.new.offsets(topic, index) for index in range(2)])
+    expect_records("kcat", old.kcat({topic: 2}, True), scene.new.kcat({topic: 2}, True))
     old.write(topic, ["the source accepts producers again"])
     return f"{sum(map(len, wanted.values()))} committed records have the same offsets in Kafka"
 
@@ -206,14 +270,14 @@ def share(scene: Scene) -> str:
     transact(scene.old, topic, 1, range(20, 26))
     scene.configure("share")
     scene.run()
-    scene.catch_up(topic)
-    scene.mirror("promote", topic)
+    with scene.leaders_moving({topic: 1}):
+        scene.catch_up(topic)
+        scene.mirror("promote", topic)
     scene.new.write(topic, ["after the promotion"])
     wanted = [record[0] for record in scene.new.read({topic: 1})[topic, 0]]
     scene.new.alter(group, {"share.auto.offset.reset": "earliest", "share.isolation.level": "read_committed"}, ResourceType.GROUP)
-    java = ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{scene.args.tools}/*", "org.apache.kafka.tools.consumer.ConsoleShareConsumer"]
-    options = ["--bootstrap-server", scene.target, "--topic", topic, "--group", group, "--property", "print.offset=true"]
-    output = subprocess.run([*java, *options, "--max-messages", str(len(wanted))], capture_output=True, text=True, timeout=PATIENCE).stdout
+    options = ["--topic", topic, "--group", group, "--property", "print.offset=true", "--max-messages", str(len(wanted))]
+    output = scene.tool(scene.new, "consumer.ConsoleShareConsumer", *options)
     expect("a share group gets other records", sorted(map(int, re.findall(r"Offset:(\d+)", output))), wanted)
     return f"a share group gets the {len(wanted)} committed records"
 
@@ -261,7 +325,8 @@ def archive(scene: Scene) -> str:
     scene.configure("archive", "keep-history = true\n")
     scene.run()
     scene.catch_up(topic)
-    transact(old, topic, 1, range(20))
+    with scene.leaders_moving({topic: 1}):
+        transact(old, topic, 1, range(20))
     scene.catch_up(topic)
     wanted = scene.compare("while Kafka has the records", {topic: 1})
     end = old.offsets(topic)[1]

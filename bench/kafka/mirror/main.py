@@ -1,6 +1,7 @@
-"""Runs `esker mirror` against three Apache Kafka brokers. All cases share the source; each has an Esker cluster of its own."""
+"""Runs `esker mirror` against three Apache Kafka brokers. Cases share the source; each has an Esker cluster of its own."""
 
 import argparse
+import itertools
 import shutil
 import signal
 import sys
@@ -9,13 +10,21 @@ import time
 import traceback
 from pathlib import Path
 
+import aged_reads
+import applications
 import backfill
 import cases
+import manual
+import settings
+import standby
 from cluster import Cluster
 from scene import Scene
-from source import LIGHT, Source
+from source import CLEANS_EVERY_SECOND, LIGHT, NEVER_CLEANS, Source
 
-CHECKS = {case.__name__: case for case in [cases.copy, cases.promote, cases.back, cases.share, cases.diverge, cases.archive]}
+CHECKS = {case.__name__: case for case in [
+    cases.copy, cases.promote, applications.groups, applications.streams, applications.flink, settings.settings, cases.back, cases.share,
+    manual.manual, cases.unreplicated, cases.diverge, cases.archive, aged_reads.aged, standby.standby,
+]}
 MEASUREMENTS = {case.__name__: case for case in [backfill.backfill, backfill.wide]}
 
 
@@ -24,9 +33,10 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("esker", type=lambda path: Path(path).absolute(), help="the binary; `backfill` needs esker-bench beside it")
     parser.add_argument("--libs", type=Path, required=True, help="the jars of the source's brokers")
     parser.add_argument("--tools", type=Path, required=True, help="the jars of Kafka's console tools, 4.2 or later")
-    parser.add_argument("--mirror-maker", type=Path, required=True, help="the jars of MirrorMaker 2")
+    parser.add_argument("--clients", dest="node_folder", required=True, metavar="DIRECTORY", help="where other clients are installed")
     parser.add_argument("--only", default=",".join(CHECKS), help=f"default: %(default)s. Measurements: {','.join(MEASUREMENTS)}")
     parser.add_argument("--megabytes", type=int, default=1000, help="size of a measured topic (default: %(default)s)")
+    parser.add_argument("--seeds", type=int, default=12, help="number of scripts of `aged` (default: %(default)s)")
     parser.add_argument("--rounds", type=int, default=3, help="of `backfill` (default: %(default)s)")
     parser.add_argument("--partitions", type=int, default=2000, help="of `wide` (default: %(default)s)")
     args = parser.parse_args()
@@ -38,13 +48,15 @@ def arguments() -> argparse.Namespace:
 
 def passes(name: str, args: argparse.Namespace, directory: Path, source: Source) -> bool:
     directory.mkdir()
-    cluster = (backfill.Production if name in MEASUREMENTS else Cluster)(args.esker, directory, {})
+    options = {"tail-cache": "0"} if name == "aged" else {}
+    cluster = (backfill.Production if name in MEASUREMENTS else Cluster)(args.esker, directory, options)
     scene, started = Scene(args, directory, source, cluster), time.monotonic()
     try:
         cluster.start()
         seen = (CHECKS | MEASUREMENTS)[name](scene)
         cluster.check_health()
-        print(f"ok    {name} ({time.monotonic() - started:.0f} s): {seen}", flush=True)
+        moves = f"; Kafka moved {scene.leader_moves} leaders meanwhile" if scene.leader_moves else ""
+        print(f"ok    {name} ({time.monotonic() - started:.0f} s): {seen}{moves}", flush=True)
         return True
     except Exception:
         print(f"FAIL  {name}; the logs are in {directory}\n{traceback.format_exc()}", flush=True)
@@ -54,15 +66,23 @@ def passes(name: str, args: argparse.Namespace, directory: Path, source: Source)
         cluster.stop()
 
 
+def source_properties(name: str) -> str:
+    """Empty if the case does not use Kafka."""
+    return {"aged": NEVER_CLEANS, "standby": ""}.get(name, CLEANS_EVERY_SECOND)
+
+
 def main() -> int:
     args, directory = arguments(), Path(tempfile.mkdtemp(prefix="esker-mirror-"))
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    source = Source(args.libs, directory / "kafka", [] if MEASUREMENTS.keys() & args.only else LIGHT)
-    try:
-        source.start()
-        failed = [name for name in args.only if not passes(name, args, directory / name, source)]
-    finally:
-        source.stop()
+    failed = []
+    for number, (properties, names) in enumerate(itertools.groupby(args.only, source_properties)):
+        source = Source(args.libs, directory / f"kafka-{number}", [] if "backfill" in args.only else LIGHT, properties)
+        try:
+            if properties:
+                source.start()
+            failed += [name for name in names if not passes(name, args, directory / name, source)]
+        finally:
+            source.stop()
     if not failed:
         shutil.rmtree(directory)
     return len(failed)

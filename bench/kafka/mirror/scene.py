@@ -1,15 +1,20 @@
 """Both clusters, and the `esker mirror` commands between them."""
 
+import itertools
 import json
 import subprocess
+import threading
 from argparse import Namespace
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 from cluster import GATEWAYS, Cluster
 from failure import PATIENCE, Failure, wait_for
-from side import Record, Side
-from source import Source
+from side import Record, Side, output
+from source import LIGHT, Source
 
 
 def expect(what: str, found: object, wanted: object) -> None:
@@ -17,7 +22,7 @@ def expect(what: str, found: object, wanted: object) -> None:
         raise Failure(what, f"{str(found)[:1000]} instead of {str(wanted)[:1000]}")
 
 
-def expect_records(what: str, found: dict[tuple[str, int], list[Record]], wanted: dict[tuple[str, int], list[Record]]) -> None:
+def expect_records(what: str, found: dict[tuple[str, int], list[Any]], wanted: dict[tuple[str, int], list[Any]]) -> None:
     for key, records in wanted.items():
         for one, other in zip(found[key], records, strict=False):
             expect(f"{what}: a record of {key} differs", one, other)
@@ -25,18 +30,20 @@ def expect_records(what: str, found: dict[tuple[str, int], list[Record]], wanted
 
 
 class Scene:
-    def __init__(self, args: Namespace, directory: Path, source: Source, cluster: Cluster) -> None:
+    def __init__(self, args: Namespace, directory: Path, source: Source, cluster: Cluster, origin: str = "") -> None:
+        """`origin` has the bootstrap servers of a cluster to mirror instead of `source`."""
         self.args, self.directory, self.source, self.cluster = args, directory, source, cluster
-        self.target = ",".join(cluster.address(gateway, "kafka") for gateway in GATEWAYS)
-        self.old, self.new = Side(source.bootstrap), Side(self.target)
+        self.old, self.new = Side(origin or source.bootstrap), Side(",".join(cluster.address(gateway, "kafka") for gateway in GATEWAYS))
+        self.leader_moves = 0
         servers = ",".join(cluster.address(gateway, "quic") for gateway in GATEWAYS)
         self.connect = ["--server", servers, "--ca", str(cluster.tls / "ca.pem")]
         self.file = directory / "mirror.toml"
         self.processes: list[subprocess.Popen[bytes]] = []
 
     def configure(self, name: str, more: str = "") -> None:
-        """The mirror copies the topics and groups whose names begin with `name`."""
-        keys = f'source = "{self.source.bootstrap}"\nname = "{name}"\ntopics = ["{name}*"]\ngroups = ["{name}*"]\n'
+        """The mirror copies the topics and groups that have the word `name` in their names."""
+        patterns = json.dumps([f"{name}-*", f"*-{name}-*"])
+        keys = f'source = "{self.old.bootstrap}"\nname = "{name}"\ntopics = {patterns}\ngroups = {patterns}\n'
         self.file.write_text(f'{keys}sync-interval = "300ms"\nsource-allows-everyone = true\n{more}')
 
     def esker(self, *arguments: str) -> str:
@@ -51,16 +58,50 @@ class Scene:
         done = subprocess.run(words, capture_output=True, text=True, timeout=2 * PATIENCE)
         return done.returncode, [json.loads(line) for line in done.stdout.splitlines()]
 
-    def spawn(self, *command: str | Path) -> subprocess.Popen[bytes]:
-        with (self.directory / "mirror.log").open("ab") as log:
-            self.processes.append(subprocess.Popen(command, stdout=log, stderr=log))
+    def refusal(self, command: str, *arguments: str) -> str:
+        """The error of a command that must fail."""
+        try:
+            printed = self.mirror(command, *arguments)
+        except Failure as failure:
+            return failure.detail
+        raise Failure(f"`esker mirror {command}` succeeded", printed)
+
+    def spawn(self, name: str, *command: str | Path) -> subprocess.Popen[bytes]:
+        with (self.directory / f"{name}.log").open("ab") as log:
+            self.processes.append(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log))
         return self.processes[-1]
 
-    def run(self) -> subprocess.Popen[bytes]:
-        return self.spawn(self.cluster.esker, "mirror", "run", self.file, *self.connect)
+    def run(self, *options: str) -> subprocess.Popen[bytes]:
+        return self.spawn("mirror", self.cluster.esker, "mirror", "run", self.file, *options, *self.connect)
+
+    def tool(self, side: Side, name: str, *arguments: str) -> str:
+        """Runs one of Kafka's console tools."""
+        main = f"org.apache.kafka.tools.{name}"
+        return output("java", *LIGHT, "-cp", f"{self.args.tools}/*", main, "--bootstrap-server", side.bootstrap, *arguments)
+
+    @contextmanager
+    def leaders_moving(self, topics: dict[str, int]) -> Iterator[None]:
+        """Kafka moves the leader of one partition after the other, at least once, until the block ends."""
+        done = threading.Event()
+
+        def move() -> None:
+            partitions = sorted((index, topic) for topic, count in topics.items() for index in range(count))
+            for index, topic in itertools.cycle(partitions):
+                self.source.move_leader(topic, index)
+                self.leader_moves += 1
+                if done.wait(2):
+                    return
+
+        with ThreadPoolExecutor() as pool:
+            mover = pool.submit(move)
+            try:
+                yield
+            finally:
+                done.set()
+            mover.result()
 
     def stop(self) -> None:
-        """Kills the mirror processes."""
+        """Kills the mirror processes and the applications."""
         while self.processes:
             process = self.processes.pop()
             process.kill()

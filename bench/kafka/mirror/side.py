@@ -1,6 +1,9 @@
 """One cluster as librdkafka sees it."""
 
+import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
@@ -11,8 +14,16 @@ from failure import PATIENCE, Failure, wait_for
 Record = tuple[int, tuple[int, int], Any, Any, Any]
 
 
+def output(*command: str | Path) -> str:
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
+    if done.returncode:
+        raise Failure(f"{command[0]} failed", f"{command}: {done.stdout[-1000:]} {done.stderr[-2000:]}")
+    return done.stdout
+
+
 class Side:
     def __init__(self, bootstrap: str) -> None:
+        self.bootstrap = bootstrap
         self.settings: dict[str, Any] = {"bootstrap.servers": bootstrap, "log_level": 0, "reconnect.backoff.max.ms": 500}
         self.admin = AdminClient(self.settings)
 
@@ -60,9 +71,16 @@ class Side:
 
     def offsets(self, topic: str, partition: int = 0) -> tuple[int, int]:
         consumer = self.consumer(committed=False)
+
+        def ask() -> Any:
+            try:
+                return consumer.get_watermark_offsets(TopicPartition(topic, partition), PATIENCE)
+            except KafkaException as error:
+                # While the leader changes.
+                return error
+
         try:
-            low, high = consumer.get_watermark_offsets(TopicPartition(topic, partition), PATIENCE)
-            return low, high
+            return wait_for(f"{topic} has no offsets", ask, lambda found: isinstance(found, tuple))
         finally:
             consumer.close()
 
@@ -84,6 +102,18 @@ class Side:
         finally:
             consumer.close()
         return found
+
+    def kcat(self, topics: dict[str, int], committed: bool) -> dict[tuple[str, int], list[str]]:
+        """What kcat prints for each partition: offset, time, key, headers and value, with the lengths that tell null from empty."""
+        options = ["-X", f"isolation.level=read_{'' if committed else 'un'}committed", "-X", "fetch.wait.max.ms=50"]
+
+        def lines(topic: str) -> list[str]:
+            return output("kcat", "-C", "-b", self.bootstrap, "-t", topic, "-eq", *options, "-f", "%p %o %T %K %k %h %S %s\n").splitlines()
+
+        with ThreadPoolExecutor() as pool:
+            printed = dict(zip(topics, pool.map(lines, topics), strict=True))
+        return {(topic, index): [line for line in printed[topic] if line.startswith(f"{index} ")]
+                for topic, count in topics.items() for index in range(count)}
 
     def seek(self, topic: str, records: list[Record]) -> list[tuple[int, int]]:
         """For some of partition 0's records: the offset that a lookup by its time finds, and the next record after its offset."""
