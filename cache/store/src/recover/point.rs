@@ -7,12 +7,16 @@ use esker_cache_core::groups::{COPY_MAX, CopyName, GROUPS};
 use esker_cache_core::point::{PartitionCut, Point, PointName, is_offloaded};
 use esker_metadata_core::{State, decode_snapshot};
 use esker_types::{Epoch, Offset, PartitionId, WallMs};
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use super::{Base, CLASS, Options, Outcome, Plan, surely};
 use crate::{Error, Kind, Store};
 
 /// Object stores date objects to the second.
 const CLOCK_MARGIN: Duration = Duration::from_secs(1);
+
+/// State partitions whose backup is copied at once. A backup is usually a few hundred bytes.
+const REWINDS: usize = 32;
 
 /// A recovery point that was read from the bucket.
 #[derive(Clone, Debug)]
@@ -110,24 +114,28 @@ impl Store {
         }
         let taken = UNIX_EPOCH + Duration::from_millis(point.taken.0.max(0).unsigned_abs());
         let abandoned = self.abandoned_incarnations().await?;
-        let mut backups: BTreeMap<PartitionId, BTreeMap<CopyName, bool>> = BTreeMap::new();
+        // With the size of each backup that is from before the point.
+        let mut backups: BTreeMap<PartitionId, BTreeMap<CopyName, Option<u64>>> = BTreeMap::new();
         for object in self.list_all(GROUPS, CLASS).await? {
             let name = object.key.parse::<CopyName>().ok().filter(|name| !abandoned.contains(&name.incarnation));
             let Some(name) = name.filter(|name| name.incarnation != incarnation) else { continue };
             let is_earlier = name.incarnation <= point.incarnation && object.modified + CLOCK_MARGIN <= taken;
-            backups.entry(name.partition).or_default().insert(name, is_earlier);
+            backups.entry(name.partition).or_default().insert(name, is_earlier.then_some(object.bytes));
         }
+        let mut rewinds = Vec::new();
         for partition in state.state_topics().flat_map(|topic| topic.partitions.iter().copied()) {
             let Some(all) = backups.get(&partition) else { continue };
-            let bytes = match all.iter().rfind(|(_, is_earlier)| **is_earlier) {
-                Some((name, _)) if self.size(&name.to_string(), CLASS).await? > 0 => {
-                    self.read_whole(&name.to_string(), COPY_MAX, CLASS).await?
-                }
-                _ => Default::default(),
-            };
-            self.put(&CopyName { partition, incarnation, epoch: Epoch(0), end: 0 }.to_string(), bytes, CLASS).await?;
+            let earlier = all.iter().rev().find_map(|(name, bytes)| Some((*name, (*bytes)?)));
+            rewinds.push(async move {
+                let bytes = match earlier {
+                    Some((name, 1..)) => self.read_whole(&name.to_string(), COPY_MAX, CLASS).await?,
+                    _ => Default::default(),
+                };
+                let name = CopyName { partition, incarnation, epoch: Epoch(0), end: 0 };
+                self.put(&name.to_string(), bytes, CLASS).await
+            });
         }
-        Ok(())
+        stream::iter(rewinds).buffer_unordered(REWINDS).try_collect().await
     }
 }
 
