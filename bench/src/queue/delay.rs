@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::workers::Tally;
 use super::{Bar, Figure, PATIENCE, Rig, now_us, p99_ms, parse, produce, value};
+use crate::cluster::metrics;
 use crate::cpu;
 
 const PARTITIONS: u32 = 4;
@@ -24,7 +25,7 @@ type Arrivals = Vec<(u64, u64)>;
 
 /// Two runs: the records are due evenly over `spread`, then all within one second.
 pub async fn run(rig: &mut Rig, records: u64, spread: Duration) -> Result<Vec<Figure>> {
-    // Fills the caches that any produced records fill, and shows how long producing takes.
+    // Allocates the buffers that any produced records need, and shows how long producing takes.
     rig.client.admin().create_topic("undelayed", PARTITIONS, &[]).await?;
     let began = now_us();
     produce(&rig.client, "undelayed", records, Duration::ZERO, |number| record(number, began)).await?;
@@ -35,7 +36,7 @@ pub async fn run(rig: &mut Rig, records: u64, spread: Duration) -> Result<Vec<Fi
     let late = arrivals.iter().map(|(arrived, due)| arrived.saturating_sub(*due)).collect();
     figures.push(Figure::new("ms p99 lateness, spread", p99_ms(late), Bar::AtMost(100.0)));
     figures.push(Figure::new(
-        "MiB more in the gateways while all are pending",
+        "MiB more in the gateways while all are pending, without tail caches",
         growth / f64::from(1 << 20),
         Bar::AtMost(64.0),
     ));
@@ -62,7 +63,18 @@ fn record(number: u64, due_us: u64) -> Record {
     Record { headers, ..Record::key_value(number.to_string(), value(number, due_ms * 1_000, RECORD_BYTES)) }
 }
 
-/// Also returns the growth of the gateways' resident bytes.
+/// The gateways' resident bytes without their tail caches, which any produced records fill.
+async fn memory(rig: &Rig) -> Result<f64> {
+    let mut bytes = 0.0;
+    for gateway in rig.processes().iter().filter(|role| role.role == "gateway") {
+        let text = metrics::scrape(&gateway.addresses["http"]).await?;
+        bytes += cpu::resident_bytes(gateway.pid).unwrap_or(0) as f64;
+        bytes -= metrics::sum(&text, "esker_gateway_tail_cache_bytes").unwrap_or(0.0);
+    }
+    Ok(bytes)
+}
+
+/// Also returns the growth of [`memory`].
 async fn one(
     rig: &mut Rig,
     topic: &str,
@@ -93,18 +105,14 @@ async fn one(
             Ok(())
         });
     }
-    let resident = |rig: &Rig| {
-        let gateways = rig.processes().into_iter().filter(|role| role.role == "gateway");
-        gateways.filter_map(|role| cpu::resident_bytes(role.pid)).sum::<u64>() as f64
-    };
-    let (before, first_due) = (resident(rig), now_us() + lead.as_micros() as u64);
+    let (before, first_due) = (memory(rig).await?, now_us() + lead.as_micros() as u64);
     let due = |number: u64| {
         first_due
             + (u128::from(number) * SHUFFLE % u128::from(records) * spread.as_micros() / u128::from(records)) as u64
     };
     produce(&rig.client, &timers, records, Duration::ZERO, |number| record(number, due(number))).await?;
     sleep(Duration::from_micros(first_due.saturating_sub(now_us()))).await;
-    let growth = resident(rig) - before;
+    let growth = memory(rig).await? - before;
     tally.reach(records / 2, || false).await;
     rig.crash_leader(&timers).await?;
     tally.reach(records, || false).await;
