@@ -160,19 +160,26 @@ async fn acquire(session: &Session, share: &mut ShareSession, keys: &[Key], mut 
         match consumer.acquire(credit.records, credit.bytes as u64, credit.strict).await {
             Ok(None) => {}
             Ok(Some(delivery)) => {
-                let (batches, records) = (Records(delivery.payload()), delivery.records());
-                let (bytes, lease) = (batches.len(), Duration::from_millis(delivery.lease_ms.into()));
+                let (records, lease) = (delivery.records(), Duration::from_millis(delivery.lease_ms.into()));
                 let acquired = delivery.ranges.iter().map(|range| AcquiredRecords {
                     first_offset: range.span.first,
                     last_offset: range.span.last,
                     delivery_count: i16::try_from(range.count).unwrap_or(i16::MAX),
                 });
+                let acquired: Vec<AcquiredRecords> = acquired.collect();
+                let payload = match delivery.decompresses() {
+                    true => session.gateway().admission.unpacking.run(move || delivery.payload()).await,
+                    false => Ok(delivery.payload()),
+                };
+                // It fails only if the gateway is stopping.
+                let Ok(batches) = payload.map(Records) else { break };
+                let bytes = batches.len();
                 slot.held += records;
                 slot.held_until = slot.held_until.max(Some(Instant::now() + lease));
                 credit.records = credit.records.saturating_sub(u32::try_from(records).unwrap_or(u32::MAX));
                 credit.bytes = credit.bytes.saturating_sub(bytes);
                 into.amount = into.amount + Amount::new(bytes, records);
-                into.deliveries.insert(*key, (batches, acquired.collect()));
+                into.deliveries.insert(*key, (batches, acquired));
                 share.last_served = *key;
             }
             Err(error) => {
