@@ -34,7 +34,10 @@ pub(super) fn decode(delivery: &SubscribeDelivery, payload: Bytes, limits: Decod
     // The leased offsets after the last record, in reverse order.
     let mut rest: Vec<_> = delivery.ranges.iter().rev().copied().collect();
     let read: Result<(), BatchError> = split(payload, true).try_for_each(|batch| {
-        for record in batch?.records(limits)? {
+        let batch = batch?;
+        // A record takes several bytes, unless it is compressed.
+        records.reserve((batch.count() as usize).min(batch.bytes().len() / 8));
+        for record in batch.records(limits)? {
             let record = record?;
             while let Some(range) = rest.pop_if(|range| range.last < record.offset) {
                 gaps.push((range.first, range.last));

@@ -190,7 +190,9 @@ impl Partition {
         }
         let request = self.requests.back_mut().expect("there is one, or one was added");
         let continues = |range: &&mut AckedRange| {
-            (range.delivery, range.action(), range.delay_ms, &*range.reason) == (delivery, action, delay_ms, reason)
+            // Only a reject has a reason. Comparing two empty strings is slow with AVX-512, which probes their dangling pointers.
+            (range.delivery, range.action(), range.delay_ms) == (delivery, action, delay_ms)
+                && (action != AckAction::Reject || range.reason == reason)
                 && range.last.checked_add(1) == Some(first)
         };
         match request.ranges.last_mut().filter(continues) {

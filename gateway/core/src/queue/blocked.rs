@@ -44,6 +44,10 @@ impl Blocked {
         self.keys.get(key).map(|(from, _)| *from)
     }
 
+    pub fn prefetch(&self, keys: impl Iterator<Item = u64> + Clone) {
+        self.keys.prefetch(keys);
+    }
+
     pub fn oldest(&self) -> Option<Offset> {
         self.all.first().map(|(from, _)| *from)
     }

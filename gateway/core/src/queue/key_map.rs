@@ -1,6 +1,7 @@
 //! A map by key hash. It cannot be iterated, so its layout never affects a decision.
 
 use std::collections::BTreeMap;
+use std::hint::black_box;
 
 /// Keys in one set: a cache line.
 const WAYS: usize = 8;
@@ -75,6 +76,14 @@ impl<V> KeyMap<V> {
             self.resize();
         }
         Some(value)
+    }
+
+    /// Loads the memory of these keys into the CPU's cache. The misses overlap here; in the lookups they would add up.
+    pub fn prefetch(&self, keys: impl Iterator<Item = u64> + Clone) {
+        let Some(mask) = self.sets.len().checked_sub(1) else { return };
+        black_box(keys.clone().fold(0, |all, key| all ^ self.sets[key as usize & mask][0]));
+        let slots = keys.filter_map(|key| self.slot(key, key).or_else(|| self.slot(key, UNUSED)));
+        black_box(slots.map(|slot| usize::from(self.values[slot].is_some())).sum::<usize>());
     }
 
     /// The slot that holds `content` in the set of `key`.

@@ -176,7 +176,9 @@ impl Scan {
                     let passes = filter.is_none_or(|filter| filter.matches(&record.headers));
                     passes.then(|| (record.offset, record.key.as_deref().map(key_hash)))
                 };
-                match decode(&batch, keyed) {
+                // The filter must not skip a record because of damage. The CRC also brings the batch into the CPU's cache,
+                // which costs less than a cache miss for each record.
+                match Batch::verify(batch.bytes().clone()).ok().and_then(|verified| decode(&verified, keyed)) {
                     Some(keys) => {
                         let bytes = size + size_of_val(&keys[..]);
                         (Content::Keyed(batch, keys), bytes)

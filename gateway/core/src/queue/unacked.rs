@@ -74,6 +74,8 @@ impl Entry {
 pub struct KeyEntries {
     pub leased: VecDeque<Offset>,
     pub waiting: VecDeque<Offset>,
+    /// Of the leased entries, if there are any.
+    pub holder: Option<Member>,
 }
 
 /// The indexes name entries by their first offset. Only this module changes them.
@@ -131,9 +133,8 @@ impl Unacked {
         self.keys.get(key)
     }
 
-    /// The consumer that has the leases of a key.
-    pub fn holder(&self, of_key: &KeyEntries) -> Option<&Member> {
-        Some(&self.entries.get(of_key.leased.front()?)?.lease()?.holder)
+    pub fn prefetch(&self, keys: impl Iterator<Item = u64> + Clone) {
+        self.keys.prefetch(keys);
     }
 
     /// Records that are leased to `member`.
@@ -162,6 +163,7 @@ impl Unacked {
         let from = self.at(span.first).map_or(span.first, |entry| entry.span.first);
         let found = self.entries.extract_if(from..=span.last, |_, entry| wanted(entry));
         let mut taken: Vec<Entry> = found.map(|(_, entry)| entry).collect();
+        self.keys.prefetch(taken.iter().filter_map(|entry| entry.key));
         for entry in &mut taken {
             self.unindex(entry);
             if entry.span.first < span.first {
@@ -213,7 +215,9 @@ impl Unacked {
                     None => drop(self.held.insert(lease.holder.clone(), records)),
                 }
                 if let Some(key) = entry.key {
-                    insert_sorted(&mut self.keys.get_or_insert_with(key, KeyEntries::default).leased, first);
+                    let of_key = self.keys.get_or_insert_with(key, KeyEntries::default);
+                    insert_sorted(&mut of_key.leased, first);
+                    of_key.holder.get_or_insert_with(|| lease.holder.clone());
                 }
             }
             Stage::Due(at) => {
@@ -282,6 +286,9 @@ impl Unacked {
         let list = if is_leased { &mut of_key.leased } else { &mut of_key.waiting };
         let Ok(at) = list.binary_search(&entry.span.first) else { return };
         list.remove(at);
+        if of_key.leased.is_empty() {
+            of_key.holder = None;
+        }
         let successor = of_key.waiting.front().copied().filter(|_| !is_leased && at == 0);
         if of_key.leased.is_empty() && of_key.waiting.is_empty() {
             self.keys.remove(key);

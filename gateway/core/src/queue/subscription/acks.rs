@@ -84,6 +84,7 @@ impl Subscription {
         }
         let taken = self.state.unacked.take_if(range.span, |entry| is_held(cx, entry, member, range));
         let rest = subtract(range.span, taken.iter().map(|entry| entry.span));
+        self.cooling.prefetch(taken.iter().filter_map(|entry| entry.key));
         for mut entry in taken {
             match &range.verdict {
                 Verdict::Accept => {

@@ -20,6 +20,8 @@ use crate::queue::unacked::{Entry, Lease, Stage};
 const RETRY_SPANS: usize = 1_024;
 /// Decoded records that are looked at for one run.
 const RUN_MAX: usize = 256;
+/// Keys that are prefetched together.
+const PREFETCH: Offset = 32;
 /// How long after its last credit a consumer can count as fast.
 const FAST_MS: i64 = 250;
 
@@ -89,7 +91,7 @@ impl Subscription {
             if is_full || (is_new && !entries.waiting.is_empty()) {
                 return Gate::Closed;
             }
-            if let Some(holder) = self.state.unacked.holder(entries) {
+            if let Some(holder) = &entries.holder {
                 return Gate::Bound(holder.clone());
             }
         }
@@ -183,6 +185,7 @@ impl Subscription {
             if let Some(reason) = self.obstacle(cx, round) {
                 return Some(reason);
             }
+            self.prefetch(piece, first);
             if offer.key.is_some_and(|key| self.state.blocked.from(key).is_some()) {
                 self.state.next += 1;
                 continue;
@@ -213,6 +216,19 @@ impl Subscription {
                 }
                 (None, key) => return key.and_then(|key| self.key_reason(key)).or(Some(Reason::NoCredit)),
             }
+        }
+    }
+
+    /// At regular offsets, prepares the lookups for the next records of a piece.
+    pub(super) fn prefetch(&self, piece: &Piece, offset: Offset) {
+        if let Content::Keyed(_, records) = &piece.content
+            && offset % PREFETCH == 0
+        {
+            let next = records[records.partition_point(|(at, _)| *at < offset)..].iter().take(PREFETCH as usize);
+            let keys = next.filter_map(|(_, key)| *key);
+            self.state.blocked.prefetch(keys.clone());
+            self.state.unacked.prefetch(keys.clone());
+            self.cooling.prefetch(keys);
         }
     }
 

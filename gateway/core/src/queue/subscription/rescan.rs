@@ -79,6 +79,7 @@ impl Subscription {
         while let Some(offer) = next_records(piece, pass.cursor, true).filter(|offer| offer.span.first < end) {
             let offset = offer.span.first;
             pass.cursor = offset;
+            self.prefetch(piece, offset);
             // A key joins the pass at its first undelivered record.
             let is_next = |key: &u64| {
                 self.state

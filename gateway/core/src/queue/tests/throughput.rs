@@ -131,3 +131,14 @@ fn an_ack_that_repeats_wide_ranges_is_refused() {
     assert!(matches!(desk.ack("b", false, &vec![(0, 99, Verdict::Accept); 11_000]), Err(Refusal::Invalid(_))));
     assert_eq!(desk.ack("a", false, &[(0, 1 << 40, Verdict::Accept)]), Ok(vec![Span::new(100, 1 << 40)]));
 }
+
+#[test]
+fn a_filter_does_not_skip_the_records_of_a_damaged_batch() {
+    let filter = Some(Filter::parse("tag = a").unwrap().into());
+    let mut desk = Desk::subscription(Settings { filter, ..Settings::native("orders") });
+    desk.produce([(None, "value", headers(&[("tag", "a")]))]);
+    let mut bytes = desk.log[0].bytes().to_vec();
+    *bytes.last_mut().unwrap() = b'b';
+    desk.log[0] = split(bytes.into(), false).next().unwrap().unwrap();
+    assert_eq!(desk.acquire("a", 1, true).unwrap().records(), 1);
+}
