@@ -235,9 +235,14 @@ def unreplicated(scene: Scene) -> str:
             producer.produce(topic, value, on_delivery=lambda error, _: errors.append(error))
         producer.flush(PATIENCE)
         expect("a write failed", errors, [None] * len(values))
-        scene.mirror("promote", topic, "--producers-stopped")
+        command = [scene.cluster.esker, "mirror", "promote", scene.file, topic, "--producers-stopped", *scene.connect]
+        status = scene.spawn("promote", *command).wait(2 * PATIENCE)
     finally:
         follower.send_signal(signal.SIGCONT)
+    # The stalled broker also delays the copy of group offsets, during which the records can arrive by luck. The warning reveals that.
+    printed = (scene.directory / "promote.log").read_text()
+    if status or "grew after the fence" in printed:
+        raise Failure("promote does not wait for the source's log end", printed)
     expect("acked records stay behind", [record[4].decode() for record in scene.new.read({topic: 1})[topic, 0]], values)
     return f"Esker has the {len(values)} records that one replica lacked"
 

@@ -38,7 +38,7 @@ def manual(scene: Scene) -> str:
     (directory / "esker").symlink_to(scene.cluster.esker)
     environment = {**os.environ, "PATH": f"{directory}:{os.environ['PATH']}", "XDG_CONFIG_HOME": str(directory),
                    "ESKER_SERVER": scene.connect[1], "ESKER_CA": scene.connect[3]}
-    script = "set -euo pipefail\n" + "".join(steps).replace("kafka-1.example.com:9092", scene.source.scram[1])
+    script = "set -euo pipefail\n" + "".join(steps).replace("kafka-1.example.com:9092", "{}:{}".format(*scene.source.scram[1]))
     log = scene.directory / "shell.log"
     with log.open("wb") as out, scene.leaders_moving(TOPICS):
         shell = subprocess.Popen(["bash", "-c", script], cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=out, stderr=out,

@@ -72,15 +72,13 @@ class Source:
         self.directory, self.java = directory, ["java", "-Xmx1g", *options, "-cp", f"{libs}/*"]
         self.version = next(libs.glob("kafka-clients-*.jar")).stem.removeprefix("kafka-clients-")
         addresses = iter(loopback_addresses(3 * len(NODES)))
-        self.addresses = {node: next(addresses) for node in NODES}
-        self.scram, controllers = ({node: "{}:{}".format(*next(addresses)) for node in NODES} for _ in range(2))
+        self.addresses, self.scram, controllers = ({node: next(addresses) for node in NODES} for _ in range(3))
         self.bootstrap = ",".join("{}:{}".format(*address) for address in self.addresses.values())
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        voters = ",".join(f"{node}@{address}" for node, address in controllers.items())
+        voters = ",".join(f"{node}@{host}:{port}" for node, (host, port) in controllers.items())
         for node in NODES:
-            broker = "{}:{}".format(*self.addresses[node])
-            text = PROPERTIES.format(
-                node=node, voters=voters, broker=broker, scram=self.scram[node], controller=controllers[node], data=self.data(node))
+            broker, scram, controller = ("{}:{}".format(*each[node]) for each in (self.addresses, self.scram, controllers))
+            text = PROPERTIES.format(node=node, voters=voters, broker=broker, scram=scram, controller=controller, data=self.data(node))
             (directory / f"{node}.properties").write_text(text + properties)
 
     def data(self, node: int) -> Path:
@@ -103,8 +101,9 @@ class Source:
     def listens(self, node: int) -> bool:
         if self.processes[node].poll() is not None:
             raise RuntimeError(f"Kafka node {node} exited: {(self.directory / f'{node}.log').read_text()[-2000:]}")
-        with socket.socket() as probe:
-            return probe.connect_ex(self.addresses[node]) == 0
+        # Both listeners: until a port is bound, `loopback_addresses` would give it to Esker too.
+        with socket.socket() as first, socket.socket() as second:
+            return first.connect_ex(self.addresses[node]) == 0 and second.connect_ex(self.scram[node]) == 0
 
     def move_leader(self, topic: str, index: int) -> None:
         """Makes the next replica the preferred one, and waits until every broker knows it as the leader."""
