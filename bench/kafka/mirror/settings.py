@@ -17,6 +17,8 @@ EFFECTIVE = [
     "message.timestamp.after.max.ms", "message.timestamp.type", "min.cleanable.dirty.ratio", "min.compaction.lag.ms", "retention.bytes",
     "retention.ms",
 ]
+# Esker rejects a higher value, such as the default of Kafka 3. The manual has this difference.
+AHEAD, AHEAD_MS_MAX = "message.timestamp.after.max.ms", 3_600_000
 FENCE = {
     "principal=User:*, host=*, operation=WRITE, permissionType=DENY",
     "principal=User:esker-mirror-fenced, host=*, operation=DESCRIBE, permissionType=ALLOW",
@@ -85,8 +87,13 @@ def settings(scene: Scene) -> str:
     expect("kafka-configs lists other overrides at the source", set(old_overrides), {*OVERRIDES, "min.compaction.lag.ms"})
     # Esker has more overrides: they pin the source's defaults.
     expect("kafka-configs differs", new_overrides, {key: old_effective[key] for key in {*old_overrides, *new_overrides}})
+    is_limited = int(old_effective[AHEAD]) > AHEAD_MS_MAX
+    expect("the mirror reports a rejected config", f'key="{AHEAD}"' in (scene.directory / "mirror.log").read_text(), is_limited)
+    if is_limited:
+        old_effective[AHEAD] = str(AHEAD_MS_MAX)
     expect("kafka-configs --all differs", {key: new_effective[key] for key in EFFECTIVE}, {key: old_effective[key] for key in EFFECTIVE})
 
     quotas = [dict(re.findall(r"(\w+_rate)=([\d.E]+)", text)) for text in on_both("ConfigCommand", "--describe", "--user", "ann")]
     expect("the quotas differ", (len(quotas[0]), quotas[1]), (2, quotas[0]))
-    return f"{len(kept)} ACLs, {len({*EFFECTIVE, *OVERRIDES})} topic configs and 2 quotas agree; the fence is not copied"
+    exception = f", except that Esker limits {AHEAD}" if is_limited else ""
+    return f"{len(kept)} ACLs, {len({*EFFECTIVE, *OVERRIDES})} topic configs and 2 quotas agree{exception}; the fence is not copied"
