@@ -18,6 +18,8 @@ use crate::sync::{TopicSync, wanted_configs};
 
 /// Names in one finding.
 const NAMES_SHOWN: usize = 8;
+/// The highest `message.timestamp.after.max.ms` of the target.
+const TIMESTAMP_AFTER_MAX_MS: i64 = 3_600_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -185,6 +187,9 @@ impl Check<'_> {
             "max.message.bytes allows batches above Esker's limit of 50 MiB in",
             large,
         );
+        let future = self.with_config(accepts_later_timestamps);
+        let what = "after the promotion, Esker rejects records dated over an hour ahead, which the source accepts in";
+        self.note_each(Level::Warning, "configs", what, future);
         Ok(())
     }
 
@@ -243,5 +248,27 @@ impl Check<'_> {
         self.note_each(Level::Warning, "groups", "the state of share groups is not copied", of_kind("share"));
         let what = "Esker has no streams group protocol; restart with group.protocol=classic";
         self.note_each(Level::Warning, "groups", what, of_kind("streams"));
+    }
+}
+
+/// Kafka before 4.0 has no limit by default, and before 3.6 only the second key.
+fn accepts_later_timestamps(configs: &Configs) -> bool {
+    let limit =
+        configs.value("message.timestamp.after.max.ms").or(configs.value("message.timestamp.difference.max.ms"));
+    configs.value("message.timestamp.type") != Some("LogAppendTime")
+        && limit.is_some_and(|ms| ms.parse().is_ok_and(|ms: i64| ms > TIMESTAMP_AFTER_MAX_MS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_higher_limit_on_future_timestamps_is_found_under_both_keys() {
+        let accepts = |key: &str, ms: i64| {
+            let config = (format!("message.timestamp.{key}.max.ms"), (Some(ms.to_string()), false));
+            accepts_later_timestamps(&Configs(BTreeMap::from([config])))
+        };
+        assert!(accepts("after", i64::MAX) && accepts("difference", i64::MAX) && !accepts("after", 3_600_000));
     }
 }
