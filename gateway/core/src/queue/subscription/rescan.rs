@@ -8,7 +8,7 @@ use super::Subscription;
 use super::assign::next_records;
 use super::round::Round;
 use crate::queue::api::Span;
-use crate::queue::blocked::Gate;
+use crate::queue::blocked::{Gate, Keys};
 use crate::queue::context::Context;
 use crate::queue::scan::Piece;
 
@@ -67,7 +67,14 @@ impl Subscription {
             }
         }
         let takers = round.takers.iter().filter(|taker| taker.is_open());
-        let bound: Vec<_> = takers.filter_map(|taker| self.state.blocked.bound_to(&taker.member)).collect();
+        // No read starts for the keys of a consumer that pulls. Another consumer's `Acquire` could use the result first and drop
+        // those keys from the pass, again and again. They wait until they are free.
+        let is_in_memory = |keys: &Keys| keys.first().is_some_and(|(from, _)| self.window.get(*from).is_some());
+        let bound: Vec<&Keys> = takers
+            .filter_map(|taker| {
+                self.state.blocked.bound_to(&taker.member).filter(|keys| taker.prefetches || is_in_memory(keys))
+            })
+            .collect();
         let (cursor, _) = *bound.iter().filter_map(|keys| keys.first()).chain(free.first()).min()?;
         let end = cursor.saturating_add(cx.limits.pass_offsets);
         let keys = bound.iter().flat_map(|keys| keys.range(..(end, 0))).chain(&free);
