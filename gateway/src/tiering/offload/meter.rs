@@ -108,9 +108,11 @@ mod tests {
         let mut hanging = Box::pin(metered.wait(std::future::pending::<()>()));
         assert!(hanging.as_mut().now_or_never().is_none());
         meter.take();
-        std::thread::sleep(Duration::from_millis(1));
+        for stopwatch in [&meter.waiting, &meter.working] {
+            stopwatch.0.lock().updated = Some(Instant::now() - Duration::from_secs(1));
+        }
         let activity = meter.take();
-        assert!(activity.waiting >= 0.001 && activity.working >= 0.001, "{activity:?}");
+        assert!(activity.waiting >= 1.0 && activity.working >= 1.0, "{activity:?}");
         drop(hanging);
         drop(metered);
         meter.take();
