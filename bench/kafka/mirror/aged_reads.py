@@ -40,10 +40,12 @@ def mirrored_script(seed: int, is_kafka_3: bool) -> Script:
 
 
 def for_kafka_3(step: Step) -> Step:
-    """Kafka 3.9 has transaction version 1, and Produce up to version 11."""
+    """Kafka 3.9 has transaction version 1, and Produce up to version 11. For a zstd topic it rejects Fetch below version 10."""
     args = {key: "second-v1" if (key, value) == ("by", "v2") else value for key, value in step.args.items()}
     if step.verb == "produce":
         args["version"] = str(min(int(args["version"]), producers.IMPLICIT_SINCE - 1))
+    if step.verb == "fetch":
+        args["version"] = str(max(int(args.get("version", 12)), 10))
     if step.verb == "time-out":
         args["by"] = "v1"
     return Step(step.verb, "second-v1" if step.target == "v2" else step.target, args)
