@@ -180,8 +180,8 @@ impl ReadAt for JournalFiles {
 
     fn before_reading(&self, file: FileId, offset: u64) {
         let is_loaded = self.inner.demand.lock().is_loaded(file, offset);
-        // The first page that the extent before does not load.
-        if is_loaded && self.open(file).is_ok_and(|open| open.is_uncached(offset + EXTENT_OVERLAP)) {
+        // Its last page: the kernel's read-ahead from the extent before brings back the first ones.
+        if is_loaded && self.open(file).is_ok_and(|open| open.is_uncached(offset + EXTENT_BYTES - 1)) {
             self.inner.demand.lock().on_evicted(file, offset);
         }
         let Some(load) = self.inner.demand.lock().load(file, offset) else { return };
