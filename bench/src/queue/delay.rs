@@ -16,6 +16,8 @@ use crate::cpu;
 
 const PARTITIONS: u32 = 4;
 const RECORD_BYTES: usize = 100;
+/// A server returns free memory to the system within this time.
+const MEMORY_RETURN: Duration = Duration::from_secs(12);
 const BURST: Duration = Duration::from_secs(1);
 /// A prime above any record count. It shuffles the due times, so that the time index has to sort them.
 const SHUFFLE: u128 = 1_000_000_007;
@@ -31,8 +33,11 @@ pub async fn run(rig: &mut Rig, records: u64, spread: Duration) -> Result<Vec<Fi
     produce(&rig.client, "undelayed", records, Duration::ZERO, |number| record(number, began)).await?;
     let lead = Duration::from_micros(now_us().saturating_sub(began) * 3) + Duration::from_secs(1);
 
+    // Memory is sampled after a pause, before and after producing, so that freed buffers do not count.
+    let pause = spread.min(MEMORY_RETURN);
+    sleep(pause).await;
     let mut figures = Vec::new();
-    let (arrivals, growth) = one(rig, "spread", records, (lead, spread), &mut figures).await?;
+    let (arrivals, growth) = one(rig, "spread", records, (lead + pause, spread), &mut figures).await?;
     let late = arrivals.iter().map(|(arrived, due)| arrived.saturating_sub(*due)).collect();
     figures.push(Figure::new("ms p99 lateness, spread", p99_ms(late), Bar::AtMost(100.0)));
     figures.push(Figure::new(
