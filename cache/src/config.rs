@@ -53,7 +53,7 @@ pub struct PoolConfig {
     /// Maximum bytes held for the SSD. If the queue is full, further blocks are written later if `memory` still holds them. Two write
     /// buffers of this size, but at most 32MiB each, are extra. If not set for `scan`: 1/128 of the memory, from 16MiB to 128MiB.
     pub write_queue: ByteCount,
-    /// Maximum bytes in flight from the bucket, for all consumers of this pool. If not set for `scan`: 1/32 of the memory, from 64MiB
+    /// Maximum bytes in flight from the bucket, for all consumers of this pool. If not set for `scan`: 1/64 of the memory, from 64MiB
     /// to 128MiB.
     pub fetch_bytes: ByteCount,
     /// Maximum read-ahead per sequential consumer.
@@ -99,7 +99,6 @@ impl PoolConfig {
     pub fn scan() -> Self {
         Self {
             memory: ByteCount::mib(64),
-            fetch_bytes: ByteCount::mib(128),
             read_ahead: ByteCount::mib(32),
             read_ahead_total: ByteCount::mib(256),
             ..Self::default()

@@ -45,7 +45,7 @@ fn size_memory(config: &mut Config, settings: &mut [SettingInfo], memory: u64) {
     set(settings, "gateway.objects.cache.scan.write-queue", &mut scan.write_queue, part(128, 16, 128));
     let total = part(16, 32, 1_024).max(scan.read_ahead.0);
     set(settings, "gateway.objects.cache.scan.read-ahead-total", &mut scan.read_ahead_total, total);
-    let in_flight = part(32, 64, 128).max(scan.read_ahead.0);
+    let in_flight = part(64, 64, 128).max(scan.read_ahead.0);
     set(settings, "gateway.objects.cache.scan.fetch-bytes", &mut scan.fetch_bytes, in_flight);
     // A `scan` table that is given in part has the other pool's defaults.
     let one = (32 * MIB).min(scan.fetch_bytes.0).min(scan.read_ahead_total.0);
