@@ -18,6 +18,8 @@ const LEAST: u64 = 256 << 10;
 const WAIT_MAX: Duration = Duration::from_secs(2);
 /// No batch keeps others waiting longer: the largest at the least rate.
 const COST_MAX: Duration = Duration::from_secs(64);
+/// In [`Throttle::delay`], a batch of this size waits for the whole queue.
+const TURN_BYTES: usize = 256 << 10;
 
 /// The rate at which a gateway takes batches. Free unless disks fill up.
 #[derive(Debug)]
@@ -59,6 +61,22 @@ impl Throttle {
             tokio::time::sleep(wait).await;
         }
         (wait, place.is_some())
+    }
+
+    /// Like [`Self::admit`], but never refuses, and a small batch waits only for its share of the queue. A connection submits its
+    /// batches one after the other, so a request for many partitions would otherwise wait once for each of them.
+    pub async fn delay(&self, bytes: usize) -> Duration {
+        let wait = self.share_of_wait(Instant::now(), bytes);
+        if !wait.is_zero() {
+            tokio::time::sleep(wait).await;
+        }
+        wait
+    }
+
+    fn share_of_wait(&self, now: Instant, bytes: usize) -> Duration {
+        let turn = self.place(now, bytes).unwrap_or(WAIT_MAX);
+        // Timers round up to milliseconds, which would add up as well.
+        Duration::from_millis(turn.as_millis() as u64 * bytes.min(TURN_BYTES) as u64 / TURN_BYTES as u64)
     }
 
     /// The time until its turn. None: too many are before it.
@@ -135,6 +153,35 @@ mod tests {
         throttle.set(1 << 20);
         let waits = [1 << 18; 7].map(|bytes| throttle.place(now, bytes).expect("admitted").as_millis());
         assert_eq!(waits, [0, 0, 0, 0, 0, 250, 500]);
+    }
+
+    #[test]
+    fn a_request_for_many_partitions_is_delayed_no_longer_than_one_batch_of_its_size() {
+        let (throttle, mut now) = (Throttle::default(), Instant::now() + Duration::from_secs(1));
+        throttle.set(100 << 20);
+        let mut request = Duration::ZERO;
+        for _ in 0..64 {
+            // Other connections keep the queue full.
+            while throttle.place(now, 1 << 20).is_some() {}
+            let wait = throttle.share_of_wait(now, TURN_BYTES / 64);
+            (now, request) = (now + wait, request + wait);
+        }
+        assert!((WAIT_MAX * 9 / 10..=WAIT_MAX).contains(&request), "{request:?}");
+    }
+
+    #[test]
+    fn delayed_batches_keep_the_rate_whatever_their_size() {
+        for bytes in [1 << 10, 16 << 10, 1 << 20] {
+            let (throttle, began) = (Throttle::default(), Instant::now() + Duration::from_secs(1));
+            throttle.set(16 << 20);
+            let mut connections = [began; 20];
+            for _ in 0..(320 << 20) / bytes {
+                let next = connections.iter_mut().min().expect("there are some");
+                *next += throttle.share_of_wait(*next, bytes);
+            }
+            let seconds = connections.iter().max().expect("there are some").duration_since(began).as_secs_f64();
+            assert!((19.0..=20.0).contains(&seconds), "320 MiB in batches of {bytes} bytes took {seconds} s");
+        }
     }
 
     #[test]

@@ -96,7 +96,7 @@ pub async fn submit(path: &WritePath, handle: &Arc<Handle>, batch: Bytes, terms:
 pub(super) async fn admit(path: &WritePath, handle: &Arc<Handle>, bytes: usize) -> Result<(), ErrorInfo> {
     path.admission.rate.pass(bytes, handle).await;
     // Backpressure only delays: the disks have room for the batch.
-    let (delayed, _) = path.admission.backpressure.admit(bytes).await;
+    let delayed = path.admission.backpressure.delay(bytes).await;
     let (waited, admitted) = path.admission.throttle.admit(bytes).await;
     let waited = waited + delayed;
     if !waited.is_zero() {
