@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::entries::{Entries, Response};
+use super::meter::Metered;
 use super::work::{Failed, Failure, Work};
 
 /// Read back from the bucket at once.
@@ -114,6 +115,14 @@ impl Work {
         }
     }
 
+    /// [`Work::whole`] for compaction, whose time says nothing about offload's capacity.
+    pub(super) async fn whole_unmetered(&self, facts: SegmentFacts, place: &ObjectPlace) -> Result<bool, Failure> {
+        match self.verify_metered(facts, place, None, Metered::OFF).await {
+            Err(error) if error.kind.is_loss() => Ok(false),
+            verified => Ok(verified?),
+        }
+    }
+
     /// `object`: all its bytes, if they were just read.
     pub(super) async fn verify(
         &self,
@@ -121,8 +130,17 @@ impl Work {
         place: &ObjectPlace,
         object: Option<Bytes>,
     ) -> Result<bool, Error> {
+        self.verify_metered(facts, place, object, self.meter.start(facts.bytes)).await
+    }
+
+    async fn verify_metered(
+        &self,
+        facts: SegmentFacts,
+        place: &ObjectPlace,
+        object: Option<Bytes>,
+        metered: Metered<'_>,
+    ) -> Result<bool, Error> {
         let (store, key) = (&self.bucket.store, place.key.to_string());
-        let metered = self.meter.start(facts.bytes);
         let (end, size) = match object {
             Some(object) => (object.clone(), object.len() as u64),
             None => metered.wait(store.read_end(&key, END_BYTES, Class::Offload)).await?,

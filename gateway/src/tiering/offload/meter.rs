@@ -39,6 +39,8 @@ impl Meter {
 }
 
 impl Metered<'_> {
+    pub const OFF: Self = Self(None);
+
     pub fn copied(&self, bytes: usize) {
         if let Some((meter, _)) = &self.0 {
             meter.copied.fetch_add(bytes as u64, Ordering::Relaxed);

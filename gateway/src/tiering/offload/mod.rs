@@ -207,10 +207,11 @@ impl Driver {
         self.counted = Some(now);
         let wall = gateway.cluster.ages.now().metadata;
         let (marks, evictions) = (gateway.config.objects.evict_marks(), &mut self.evictions);
-        let partitions = &self.partitions;
+        let (partitions, has_transactions) = (&self.partitions, Transactions::are_served(gateway));
         let (backlog, used, evict_below) = gateway.cluster.view.read(|state| {
-            let backlog = survey::backlog(state, session, wall.0, metrics, |record| {
+            let backlog = survey::backlog(state, session, wall.0, metrics, |record, end| {
                 partitions.get(&record.id).is_none_or(|progress| progress.is_runnable(record))
+                    && end <= decided_upto(gateway, has_transactions, record.id)
             });
             (backlog, throttle::disk_used(state), evictions.plan(gateway.clock.now(), state, marks))
         });
@@ -286,12 +287,7 @@ impl Driver {
         let (gateway, now) = (&self.gateway, Instant::now());
         let objects = &gateway.config.objects;
         let evict_below = self.evict_below.get(&id).copied().unwrap_or(0);
-        // Before there were transactions all is decided, whoever owns it.
-        let news = gateway.storage.handles.get(id).map(|handle| handle.news()).filter(|news| news.is_ready());
-        let decided_upto = match Transactions::are_served(gateway) {
-            true => news.map_or(0, |news| news.last_stable),
-            false => Offset::MAX,
-        };
+        let decided_upto = decided_upto(gateway, Transactions::are_served(gateway), id);
         let copied = self.copies.revision();
         let (info, policy): (PartitionInfo, Policy) = gateway
             .cluster
@@ -409,4 +405,13 @@ impl Driver {
 fn idle(objects: &ObjectsConfig) -> Duration {
     let shortest = objects.grave_grace.0.min(objects.retention_interval.0).min(objects.fold_age.0);
     (shortest / 4).clamp(LOOK_MIN, IDLE_MAX)
+}
+
+/// No transaction is open below this offset. In a cluster without transactions that holds for every offset, whoever leads it.
+fn decided_upto(gateway: &Gateway, has_transactions: bool, id: PartitionId) -> Offset {
+    if !has_transactions {
+        return Offset::MAX;
+    }
+    let news = gateway.storage.handles.get(id).map(|handle| handle.news()).filter(|news| news.is_ready());
+    news.map_or(0, |news| news.last_stable)
 }

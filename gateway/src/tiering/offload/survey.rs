@@ -92,7 +92,7 @@ pub(super) fn backlog(
     session: SessionId,
     wall_ms: i64,
     metrics: &Metrics,
-    is_runnable: impl Fn(&Arc<PartitionRecord>) -> bool,
+    is_runnable: impl Fn(&Arc<PartitionRecord>, Offset) -> bool,
 ) -> Backlog {
     let wanted = state
         .partitions()
@@ -104,7 +104,7 @@ pub(super) fn backlog(
             segments += 1;
             bytes = bytes.saturating_add_unsigned(row.bytes);
             oldest = oldest.min(row.closed.0);
-            if row.bytes >= LARGE_SEGMENT && is_runnable(record) {
+            if row.bytes >= LARGE_SEGMENT && is_runnable(record, row.end_offset) {
                 runnable = runnable.saturating_add(row.bytes);
             }
         }

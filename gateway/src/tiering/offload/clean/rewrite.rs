@@ -73,7 +73,7 @@ impl Work {
     }
 
     async fn check_written(&self, facts: SegmentFacts, place: &ObjectPlace) -> Result<(), Failure> {
-        match self.whole(facts, place).await? {
+        match self.whole_unmetered(facts, place).await? {
             true => Ok(()),
             false => Err(Failure::Other(format!("object {} does not match what was written", place.key))),
         }
