@@ -141,6 +141,21 @@ impl JournalFiles {
         let got = open.read_at(offset - skip as u64, pages.as_bytes_mut())?;
         Ok(Bytes::from_owner(pages).slice(skip.min(got)..(skip + len).min(got)))
     }
+
+    /// Loads the extent if enough small reads are planned, and again after the kernel has evicted it. `is_uncached`
+    /// probes the page cache at a position in the file.
+    fn load_extent(&self, file: FileId, offset: u64, is_uncached: impl FnOnce(u64) -> bool) {
+        let is_loaded = self.inner.demand.lock().is_loaded(file, offset);
+        // Its last page: the kernel's read-ahead from the extent before brings back the first ones.
+        if is_loaded && is_uncached(offset + EXTENT_BYTES - 1) {
+            self.inner.demand.lock().on_evicted(file, offset);
+        }
+        let Some(load) = self.inner.demand.lock().load(file, offset) else { return };
+        // Other readers wait, since their small reads would split the request. A plain read makes the largest requests: advice
+        // loads single pages, of which a request holds a few hundred. An error is left to the read that follows.
+        let len = (EXTENT_BYTES + EXTENT_OVERLAP) as usize;
+        load.call_once(|| drop(self.read(file, offset, len)));
+    }
 }
 
 impl ReadAt for JournalFiles {
@@ -179,16 +194,7 @@ impl ReadAt for JournalFiles {
     }
 
     fn before_reading(&self, file: FileId, offset: u64) {
-        let is_loaded = self.inner.demand.lock().is_loaded(file, offset);
-        // Its last page: the kernel's read-ahead from the extent before brings back the first ones.
-        if is_loaded && self.open(file).is_ok_and(|open| open.is_uncached(offset + EXTENT_BYTES - 1)) {
-            self.inner.demand.lock().on_evicted(file, offset);
-        }
-        let Some(load) = self.inner.demand.lock().load(file, offset) else { return };
-        // Other readers wait, since their small reads would split the request. A plain read makes the largest requests: advice
-        // loads single pages, of which a request holds a few hundred. An error is left to the read that follows.
-        let len = (EXTENT_BYTES + EXTENT_OVERLAP) as usize;
-        load.call_once(|| drop(self.read(file, offset, len)));
+        self.load_extent(file, offset, |position| self.open(file).is_ok_and(|open| open.is_uncached(position)));
     }
 
     fn prefetch(&self, file: FileId, offset: u64, len: u64) {
@@ -244,5 +250,30 @@ mod tests {
         assert_eq!(JournalFiles::list(dir.path()).unwrap().spares.len(), 1);
         let missing = FileId { seq: 4, uuid: [7; 16] };
         assert!(JournalFiles::for_serving(dir.path(), 0).read_at(missing, 0, 1).is_err());
+    }
+
+    #[test]
+    fn a_loaded_extent_is_loaded_again_only_if_its_last_page_was_evicted() {
+        let dir = tempfile::tempdir().unwrap();
+        let (files, file) = (JournalFiles::for_serving(dir.path(), 0), FileId { seq: 3, uuid: [7; 16] });
+        std::fs::write(files.path(file), [1; PAGE]).unwrap();
+        // Returns the probed position and whether the extent was loaded. Only a load opens the file.
+        let read = |is_evicted: bool| {
+            let mut probed = None;
+            files.forget(file);
+            files.load_extent(file, EXTENT_BYTES, |position| {
+                probed = Some(position);
+                is_evicted
+            });
+            (probed, files.inner.open.lock().find(file).is_some())
+        };
+        let last = Some(2 * EXTENT_BYTES - 1);
+        assert_eq!(read(true), (None, false), "no reads are planned");
+        files.will_read(file, EXTENT_BYTES, 1_000);
+        assert_eq!(read(true), (None, true), "the first load needs no probe");
+        assert_eq!([false, true, false].map(read), [(last, false), (last, true), (last, false)]);
+
+        let open = files.open(file).unwrap();
+        assert!(!open.is_uncached(0), "the page was just written");
     }
 }

@@ -3,12 +3,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use esker_bookie_client::{ReadFailure, ReadRange};
+use esker_bookie_core::wire::READ_BYTES_MAX;
 use esker_cache::{For, Reservation};
 use esker_gateway_core::partition::{Location, SegmentPlace, locate_closed};
 use esker_metadata_core::{ClosedSegment, RootPlace};
 use esker_types::entry::ENTRY_HEADER_LEN;
 use esker_types::error::ErrorInfo;
-use esker_types::{EntryHeader, EntryId, EntryKind, ErrorCode, Offset};
+use esker_types::{EntryHeader, EntryId, EntryKind, ErrorCode, Member, Offset, PartitionId, TopicId};
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -264,23 +265,13 @@ impl ColdReader {
         }
     }
 
-    /// Replicas in an order that differs by partition, so that readers spread over bookies. Scattered entries are read along with
-    /// those of other partitions, so a topic's partitions then prefer the same bookie: otherwise every bookie reads its whole journal.
-    fn copies(&self, cursor: &Cursor) -> Vec<esker_types::Member> {
-        let mut copies = cursor.place.copies.clone();
-        if cursor.is_scattered {
-            let hasher = BuildHasherDefault::<DefaultHasher>::default();
-            copies.sort_by_cached_key(|copy| hasher.hash_one((self.handle.topic, copy.bookie)));
-        } else if !copies.is_empty() {
-            let by = (self.handle.id.0 % copies.len() as u64) as usize;
-            copies.rotate_left(by);
-        }
-        copies
+    fn copies(&self, cursor: &Cursor) -> Vec<Member> {
+        read_order(&cursor.place.copies, self.handle.topic, self.handle.id, cursor.is_scattered)
     }
 
     fn range(&self, cursor: &Cursor) -> ReadRange {
         let bytes_max = self.path.config.read.ahead_bytes.as_usize().min(self.bookie_bytes_max);
-        let bytes_max = u32::try_from(bytes_max).unwrap_or(u32::MAX);
+        let bytes_max = u32::try_from(bytes_max).unwrap_or(u32::MAX).min(READ_BYTES_MAX);
         ReadRange { segment: cursor.place.stored, from: cursor.next, to: cursor.place.entries, bytes_max }
     }
 
@@ -289,6 +280,21 @@ impl ColdReader {
         // Acked entries are somewhere; that nobody shows them now is a reason to wait, never "not there".
         ErrorInfo::new(ErrorCode::OffsetNotAvailable, failure.to_string())
     }
+}
+
+/// Replicas in an order that differs by partition, so that readers spread over bookies. Scattered entries are read
+/// along with those of other partitions, so a topic's partitions then prefer the same bookie: otherwise every bookie
+/// reads its whole journal.
+fn read_order(replicas: &[Member], topic: TopicId, partition: PartitionId, is_scattered: bool) -> Vec<Member> {
+    let mut replicas = replicas.to_vec();
+    if is_scattered {
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        replicas.sort_by_cached_key(|replica| hasher.hash_one((topic, replica.bookie)));
+    } else if !replicas.is_empty() {
+        let by = (partition.0 % replicas.len() as u64) as usize;
+        replicas.rotate_left(by);
+    }
+    replicas
 }
 
 /// The entries with records that end behind `offset` and may be served.
@@ -310,4 +316,37 @@ pub(super) fn readable(
         }
     }
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use esker_types::{BookieId, InstanceId};
+
+    use super::*;
+
+    fn order(bookies: &[u64], topic: u8, partition: u64, is_scattered: bool) -> Vec<u64> {
+        let member = |id: &u64| Member { bookie: BookieId(*id), instance: InstanceId::NIL };
+        let replicas: Vec<Member> = bookies.iter().map(member).collect();
+        let ordered = read_order(&replicas, TopicId([topic; 16]), PartitionId(partition), is_scattered);
+        ordered.iter().map(|replica| replica.bookie.0).collect()
+    }
+
+    #[test]
+    fn scattered_reads_of_a_topic_prefer_one_bookie_and_other_reads_spread() {
+        let spread = [0, 1, 2].map(|partition| order(&[1, 2, 3], 1, partition, false));
+        assert_eq!(spread, [[1, 2, 3], [2, 3, 1], [3, 1, 2]]);
+
+        let preferred = order(&[1, 2, 3], 1, 0, true);
+        assert_eq!(BTreeSet::from_iter(preferred.clone()), BTreeSet::from([1, 2, 3]), "every replica is tried");
+        for partition in 0..12 {
+            for bookies in [[1, 2, 3], [2, 3, 1], [3, 2, 1]] {
+                assert_eq!(order(&bookies, 1, partition, true), preferred, "partition {partition} on {bookies:?}");
+            }
+        }
+
+        let first: BTreeSet<u64> = (0..64).map(|topic| order(&[1, 2, 3], topic, 0, true)[0]).collect();
+        assert_eq!(first, BTreeSet::from([1, 2, 3]), "topics spread over bookies");
+    }
 }
