@@ -49,7 +49,11 @@ impl Mirror {
         cancel: &CancellationToken,
         progress: Progress<'_>,
     ) -> Result<()> {
-        let topics = self.returnable(patterns, progress).await?;
+        // Cancel-safe: the checks change nothing.
+        let checked = cancel.run_until_cancelled(self.returnable(patterns, progress)).await;
+        let Some(topics) = checked.filter(|_| !cancel.is_cancelled()).transpose()? else {
+            return Err(Error::Rejected("interrupted; nothing was changed".to_owned()));
+        };
         if self.lift_fence(&topics).await? {
             progress(
                 "lifted the fence; no producer may write to these topics at the source until `back --finish` has ended",
@@ -66,7 +70,11 @@ impl Mirror {
         while tasks.set.join_next().await.is_some() {}
         membership.leave().await;
         match (outcome?, finish) {
-            (true, _) => self.return_groups(&topics, false, progress).await,
+            (true, _) => {
+                // Equal ends do not show who wrote the last records.
+                self.returnable(patterns, &|_| {}).await?;
+                self.return_groups(&topics, false, progress).await
+            }
             (false, true) => Err(Error::Rejected("interrupted: run `esker mirror back --finish` again".to_owned())),
             (false, false) => Ok(()),
         }
@@ -200,8 +208,18 @@ impl Mirror {
             }
         }
         let mut ends = partitions.iter().zip(self.ends(topics).await?);
+        // The target has stopped growing, and `back` never takes the source beyond it.
+        if let Some(((topic, index), (source, target))) = ends.clone().find(|(_, (source, target))| source > target) {
+            return Err(Error::Rejected(format!(
+                "the source's {topic}/{index} is at offset {source}, beyond the target's {target}: another producer or a \
+                 transaction marker has written to it; `esker mirror failover` makes the target writable again"
+            )));
+        }
         Ok(ends.find(|(_, (source, target))| source != target).map(|((topic, index), (source, target))| {
-            format!("the source's {topic}/{index}, which is at offset {source} of {target}")
+            format!(
+                "the source's {topic}/{index}, which is at offset {source} of {target}; if it does not advance, stop \
+                 the other `esker mirror back` processes"
+            )
         }))
     }
 

@@ -5,15 +5,16 @@ mod unmatched;
 
 use std::ops::Range;
 
+use esker_kafka::code;
 use esker_types::Offset;
-use esker_wire::batch::{Batch, Record};
+use esker_wire::batch::{Batch, BatchHeader, Record};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
 use crate::error::{Error, Result};
 use crate::mirror::{Mirror, Topic};
 use crate::retry::Retry;
-use crate::source::Bound;
+use crate::source::{Bound, SourceError};
 use cursor::Cursor;
 use unmatched::{Side, Unmatched};
 
@@ -156,6 +157,18 @@ impl Mirror {
                 _ => (Side::Target, target.take()),
             };
             let Some(record) = record else { break };
+            // Compaction explains a missing tombstone, but not a marker in its place.
+            if side == Side::Target
+                && (!pair.compacted || record.value.is_none())
+                && mirrored_to.is_some_and(|to| record.offset >= to)
+                && self.has_marker_at(pair, record.offset).await?
+            {
+                let at = record.offset;
+                return Ok((
+                    equal,
+                    Some(format!("the source has a transaction marker at offset {at}, and the target a record")),
+                ));
+            }
             if !pair.compacted {
                 return Ok((
                     equal,
@@ -172,6 +185,19 @@ impl Mirror {
             equal,
             stale.map(|(offset, side)| format!("only the {side} has the last value of the key at offset {offset}")),
         ))
+    }
+
+    /// `offset` lies below the source's last stable offset.
+    async fn has_marker_at(&self, pair: &Pair<'_>, offset: Offset) -> Result<bool> {
+        let attempt = || async {
+            let route = self.source.layout().route(&pair.topic.at_source, pair.index)?;
+            let log = self.source.fetch_stored(&route, offset, 1).await?;
+            log.and_then(|log| BatchHeader::parse(&log.records).ok()).ok_or_else(|| {
+                SourceError::rejected(format!("Fetch of {route} at offset {offset}"), code::OFFSET_NOT_AVAILABLE)
+            })
+        };
+        let header = Retry::run(&self.source, attempt).await?;
+        Ok(header.is_control() && header.base_offset == offset)
     }
 
     /// Compaction may have removed a record for one beyond the compared range.

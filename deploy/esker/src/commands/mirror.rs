@@ -68,7 +68,9 @@ pub async fn run(command: args::Mirror) -> Result<()> {
             logging::start("warn");
             open(&clusters).await?.back(&topics.patterns, finish, &cancelled_by_signal(), &progress).await?;
             if finish {
-                eprintln!("the source has every record and group offset; restart the clients with its address");
+                eprintln!(
+                    "the source has every record, and the group offsets that were ahead; restart the clients with its address"
+                );
             }
             Ok(())
         }

@@ -57,7 +57,8 @@ pub async fn resume_at(mirror: &Mirror, topic: &Topic, index: u32) -> Result<Off
     }
     let foreign = |detail: String| {
         Error::Rejected(format!(
-            "the source has records that were produced there after the promotion at offset {mirrored_to}: {detail}"
+            "the source has records or transaction markers that were produced there after the promotion at offset \
+             {mirrored_to}: {detail}; the topic cannot return with the same offsets, so leave it out of the patterns"
         ))
     };
     if end > mirrored_to {

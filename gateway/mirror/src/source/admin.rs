@@ -10,6 +10,8 @@ use super::Source;
 use super::error::{SourceError, accepted, printable};
 
 const TOPICS_PER_REQUEST: usize = 200;
+/// Each ACL repeats the name of its resource, so a small response can expand to much memory.
+const ACL_NAME_BYTES_MAX: usize = 32 << 20;
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
 /// The config source of a value that is set on the topic itself.
@@ -120,8 +122,12 @@ impl Source {
             None => self.call_any(request).await?,
         };
         accepted(response.error_code, response.error_message.as_deref(), || "DescribeAcls".to_owned())?;
+        let bytes: usize = response.resources.iter().map(|one| one.resource_name.len() * one.acls.len()).sum();
+        if bytes > ACL_NAME_BYTES_MAX {
+            let address = broker.unwrap_or("DescribeAcls").to_owned();
+            return Err(SourceError::TooLarge { address, bytes, max: ACL_NAME_BYTES_MAX });
+        }
         let mut acls = Vec::new();
-        // Each ACL repeats the name of its resource, so the name must be bounded.
         for resource in response.resources.into_iter().filter(|resource| resource.resource_name.len() <= 1024) {
             acls.extend(resource.acls.into_iter().map(|found| Acl {
                 permission: found.permission_type,

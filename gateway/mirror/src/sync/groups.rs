@@ -45,6 +45,8 @@ struct Known {
 struct Copied {
     /// Offsets beyond the mirrored records.
     clamped: usize,
+    /// Offsets in promoted topics that were lowered to the end of the mirrored records.
+    lowered: usize,
     /// Partitions for which the group has committed on the target.
     local: usize,
     /// Those of them in which the group has gone further at the source.
@@ -166,7 +168,14 @@ impl Mirror {
                 Some((_, 0)) => {
                     return Err(Error::Rejected(format!("group {group} has no committed offsets on a mirror topic")));
                 }
-                Some((Copied { local, other_topics, .. }, settled)) => {
+                Some((Copied { local, lowered, other_topics, .. }, settled)) => {
+                    if lowered > 0 {
+                        progress(&format!(
+                            "warning: in {lowered} partitions, {group} has consumed beyond the promotion at the source, \
+                             and continues at the promotion offset; to skip the records that `back` copied, run \
+                             `esker group reset-offsets`"
+                        ));
+                    }
                     if !other_topics.is_empty() {
                         let names = Vec::from_iter(other_topics).join(", ");
                         progress(&format!(
@@ -263,6 +272,7 @@ async fn try_copy_group(
         local.iter().map(|at| ((at.topic.as_str(), at.partition.cast_unsigned()), at.offset)).collect();
     for ((partition, value, topic), stored) in changed.into_iter().zip(stored) {
         copied.local += usize::from(stored.is_none());
+        copied.lowered += usize::from(!topic.is_copied() && stored.is_some_and(|stored| stored < value.0));
         let held = stored.or_else(|| local.get(&(topic.name(), partition.1)).copied());
         // After the promotion, the source's offsets above the target's refer to other records.
         match (topic.is_copied() && held.is_some_and(|held| held < value.0), stored) {

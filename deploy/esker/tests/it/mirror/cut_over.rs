@@ -191,3 +191,30 @@ async fn a_standby_takes_over_and_the_old_primary_follows_it() {
     primary.ok(&["mirror", "move-group", reverse, "billing"]);
     assert_eq!(committed(&old, "billing").await, [(4, "m".to_owned())]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn back_rejects_a_late_marker_in_the_place_of_a_tombstone() {
+    let (source, target) = tokio::join!(Side::start(&[]), Side::start(&[]));
+    let (old, new) = (source.client().await, target.client().await);
+    source.ok(&["topic", "create", "prices", "--config", "cleanup.policy=compact"]);
+    produce(&old, "prices", 0, Compression::None, &["a", "b"]).await;
+    let file = &source.as_source("");
+    let _mirror = target.mirror(file).await;
+    target.caught_up(file);
+    target.ok(&["mirror", "promote", file, "prices", "--producers-stopped"]);
+
+    // The source gets an aborted record at offset 2, and its marker at 3.
+    let mut late = old.transactional_producer("late", TransactionConfig::default()).await.expect("created");
+    let open = late.begin().await.expect("begun");
+    open.send("prices", Some(0), Record::key_value("x", "x")).await.expect("sent").await.expect("acknowledged");
+    open.abort().await.expect("aborted");
+    while old.admin().describe_mirror("prices", 0).await.is_ok_and(|log| log.last_stable < 4) {
+        tokio::task::yield_now().await;
+    }
+    let producer = new.producer(esker_client::ProducerConfig::default()).expect("valid");
+    let tombstone = Record { key: Some("b".into()), ..Record::default() };
+    for record in [Record::key_value("a", "1"), tombstone, Record::key_value("a", "2")] {
+        producer.send("prices", Some(0), record).await.expect("sent").await.expect("acknowledged");
+    }
+    target.fails(&["mirror", "back", file, "prices", "--dry-run"], &["transaction marker at offset 3"]);
+}
