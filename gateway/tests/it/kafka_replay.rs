@@ -143,7 +143,7 @@ async fn the_partitions_of_a_lagging_consumer_share_a_response_and_each_gets_a_b
         let count = |partition: &fetch::Partition| split(partition.records.0.concat().into(), true).count();
         response.responses[0].partitions.iter().map(count).collect()
     };
-    assert_eq!(batches(1 << 20).await, [4, 4, 4], "a consumer without a backlog gets all that it requests");
+    assert_eq!(batches(1 << 20).await, [4, 3, 1], "the first response is limited too");
     assert_eq!(batches(130 << 10).await, [3, 3, 0], "the client's limits hold");
     assert_eq!(batches(1 << 20).await, [2, 2, 1], "100 KiB each, or one larger batch");
 }

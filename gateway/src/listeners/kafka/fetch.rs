@@ -61,7 +61,7 @@ impl Fetcher {
     /// The bytes for each partition. A consumer that catches up gets a little of every partition in responses of moderate size,
     /// instead of a few partitions in responses of 50 MiB, for which clients allocate new memory each time.
     fn portion(&self, target: usize) -> usize {
-        target.checked_div(self.backlogged).map_or(usize::MAX, |bytes| bytes.max(PORTION_MIN))
+        target / self.backlogged.max(1)
     }
 }
 
@@ -102,7 +102,8 @@ struct Budget {
     left: usize,
     /// The part of `left` that records from bookies and the bucket may take.
     replay_left: usize,
-    /// A further limit for each partition, which its first batch may exceed.
+    /// `kafka.fetch-bytes-target`, and a partition's share of it.
+    target: usize,
     portion: usize,
     taken: usize,
     /// The number of partitions that have more records than were taken.
@@ -111,6 +112,14 @@ struct Budget {
     loading: bool,
     /// The client is too far over its quota to get any records.
     throttled: bool,
+}
+
+impl Budget {
+    /// A further limit for the next partition, which its first batch may exceed. The share is known only after a response with a
+    /// backlog, so the target also limits the sum.
+    fn portion(&self) -> usize {
+        self.portion.min(self.target.saturating_sub(self.taken)).max(PORTION_MIN)
+    }
 }
 
 pub async fn answer(
@@ -150,8 +159,10 @@ async fn gather(
         let mut room = take_room(session, wanted);
         let left = room.as_ref().map_or(0, Counted::bytes);
         let replay_left = left - wanted_live(&asked, &fetcher.replays).min(left / 2);
-        let (portion, throttled) = (fetcher.portion(config.fetch_bytes_target.as_usize()), quota.is_none());
-        let mut budget = Budget { left, replay_left, portion, taken: 0, backlogged: 0, loading: false, throttled };
+        let target = config.fetch_bytes_target.as_usize();
+        let (portion, throttled) = (fetcher.portion(target), quota.is_none());
+        let mut budget =
+            Budget { left, replay_left, target, portion, taken: 0, backlogged: 0, loading: false, throttled };
         let mut taken = Vec::with_capacity(asked.len());
         for partition in &mut asked {
             taken.push(take(session, fetcher, (rack, committed), partition, &mut budget).await);
@@ -388,7 +399,7 @@ async fn read(
         return Ok(Taken::default());
     }
     // Also if the response is full: the load then runs while the client processes this one.
-    let Some(ready) = replays.lookup(handle, (news, committed), offset, limit.min(budget.portion))? else {
+    let Some(ready) = replays.lookup(handle, (news, committed), offset, limit.min(budget.portion()))? else {
         (budget.loading, budget.backlogged) = (true, budget.backlogged + 1);
         return Ok(Taken::default());
     };
@@ -402,7 +413,7 @@ async fn read(
     }
     let is_replay = source != Source::Tail;
     let limit = if is_replay { limit.min(budget.replay_left) } else { limit };
-    let portion = cut(&entries, start..end.min(ready_end), limit.min(budget.portion), true)?;
+    let portion = cut(&entries, start..end.min(ready_end), limit.min(budget.portion()), true)?;
     let cut = if portion.len <= limit || at_least_one { portion } else { Cut { next: start, ..Cut::default() } };
     let cut = if *holds_offsets { offsets_topic::translate(cut, limit, at_least_one)? } else { cut };
     let replayed_to = (cut.len > 0 && aborted.is_some()).then_some(cut.next);
