@@ -1,6 +1,7 @@
 //! Frames on QUIC streams.
 
 use bytes::{Bytes, BytesMut};
+use esker_types::frame::Chunks;
 use esker_types::{Frame, FrameError, FrameLimits};
 use quinn::{RecvStream, SendStream, VarInt};
 
@@ -22,17 +23,18 @@ pub(crate) const NO_MORE: VarInt = VarInt::from_u32(0);
 /// of the time when it is busy.
 const CHUNKS: usize = 32;
 
-/// Reads frames. Cancel safe: what arrived stays in `buffer`.
+/// Reads frames. Cancel safe: what arrived stays in `chunks` and `buffer`.
 #[derive(Debug)]
 pub(crate) struct FrameReader {
     stream: RecvStream,
+    chunks: Chunks,
     buffer: BytesMut,
     limits: FrameLimits,
 }
 
 impl FrameReader {
     pub(crate) fn new(stream: RecvStream) -> Self {
-        Self { stream, buffer: BytesMut::new(), limits: FrameLimits::PEER }
+        Self { stream, chunks: Chunks::default(), buffer: BytesMut::new(), limits: FrameLimits::PEER }
     }
 
     /// The next frame; None at the end of the stream.
@@ -41,9 +43,12 @@ impl FrameReader {
             if let Some(frame) = Frame::decode(&mut self.buffer, self.limits)? {
                 return Ok(Some(frame));
             }
+            if self.chunks.feed(&mut self.buffer) {
+                continue;
+            }
             let mut chunks = [const { Bytes::new() }; CHUNKS];
             match self.stream.read_chunks(&mut chunks).await {
-                Ok(Some(read)) => chunks[..read].iter().for_each(|chunk| self.buffer.extend_from_slice(chunk)),
+                Ok(Some(read)) => self.chunks.push(&mut chunks[..read]),
                 Ok(None) if self.buffer.is_empty() => return Ok(None),
                 Ok(None) => return Err(StreamError::Cut),
                 Err(e) => return Err(StreamError::Lost(e.to_string())),

@@ -19,6 +19,10 @@ const BATCH_FRAMES: usize = 256;
 const INLINE_MAX: usize = 1024;
 /// Room offered to each read. Large enough for many small frames per system call.
 const READ_CHUNK: usize = 256 << 10;
+/// A frame of this size is read into a buffer of its own. What was read before its length was known has to be copied there.
+const LARGE_FRAME: usize = 64 << 10;
+/// The first read after a large frame, since the next one is likely to be large too.
+const HEADER_CHUNK: usize = 4 << 10;
 /// After the close, what was queued gets this long.
 const LINGER: Duration = Duration::from_secs(1);
 
@@ -167,6 +171,7 @@ impl Buf for Pieces {
 pub(crate) struct StreamReader {
     reader: Box<dyn AsyncRead + Send + Unpin>,
     buf: BytesMut,
+    after_large: bool,
     pub limits: FrameLimits,
     stats: Arc<NetStats>,
 }
@@ -183,18 +188,21 @@ pub(crate) enum ReadError {
 
 impl StreamReader {
     pub fn new(reader: Box<dyn AsyncRead + Send + Unpin>, limits: FrameLimits, stats: Arc<NetStats>) -> Self {
-        Self { reader, buf: BytesMut::new(), limits, stats }
+        Self { reader, buf: BytesMut::new(), after_large: false, limits, stats }
     }
 
     /// The next frame, none at the end of the stream. Cancel-safe: bytes read so far stay in the buffer.
     pub async fn next(&mut self) -> Result<Option<Frame>, ReadError> {
         loop {
             if let Some(frame) = Frame::decode(&mut self.buf, self.limits)? {
+                self.after_large = frame.payload.iter().any(|part| part.len() >= LARGE_FRAME);
                 return Ok(Some(frame));
             }
+            let chunk = if self.after_large { HEADER_CHUNK } else { READ_CHUNK };
             // Before a peer is known it may not make us hold more than its Hello.
-            let chunk = READ_CHUNK.min(self.limits.frame_max as usize);
-            if self.buf.capacity() - self.buf.len() < chunk / 4 {
+            let chunk = chunk.min(self.limits.frame_max as usize);
+            // Decoding has reserved the rest of a frame. More room would mean a copy of the part that is here.
+            if self.buf.len() < LARGE_FRAME && self.buf.capacity() - self.buf.len() < chunk / 4 {
                 self.buf.reserve(chunk);
             }
             let n = self.reader.read_buf(&mut self.buf).await?;

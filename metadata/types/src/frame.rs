@@ -10,6 +10,8 @@
 //! Little-endian. `flags` bit 0 marks an answer, bit 1 an error answer (control part = `ErrorInfo`).
 //! A request id is chosen by whoever asks and comes back in every answer to it; 0 means that none is expected.
 
+use std::collections::VecDeque;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::checksum;
@@ -161,6 +163,31 @@ impl Frame {
     }
 }
 
+/// Received bytes that are not in the frame buffer yet. Appending them all could grow the buffer, which copies the frame in it.
+#[derive(Debug, Default)]
+pub struct Chunks(VecDeque<Bytes>);
+
+impl Chunks {
+    /// Takes the contents of `received`.
+    pub fn push(&mut self, received: &mut [Bytes]) {
+        self.0.extend(received.iter_mut().map(std::mem::take));
+    }
+
+    /// Moves the first chunk to `buffer`, or the part that fits. Only a full buffer grows. False: there is no chunk.
+    pub fn feed(&mut self, buffer: &mut BytesMut) -> bool {
+        let Some(chunk) = self.0.front_mut() else { return false };
+        let spare = buffer.capacity() - buffer.len();
+        if (1..chunk.len()).contains(&spare) {
+            buffer.extend_from_slice(&chunk[..spare]);
+            chunk.advance(spare);
+        } else {
+            buffer.extend_from_slice(chunk);
+            self.0.pop_front();
+        }
+        true
+    }
+}
+
 struct FrameHeader {
     len: u32,
     crc: u32,
@@ -228,6 +255,29 @@ mod tests {
             }
         }
         assert_eq!((seen, buf.len()), (2, 0));
+    }
+
+    #[test]
+    fn chunks_never_move_a_frame_that_has_its_room() {
+        let frame = |len: usize| Frame { payload: vec![(0..len).map(|at| at as u8).collect()], ..sample() };
+        let frames = [100_000, 1, 70_001, 1_400, 300_000, 5].map(frame);
+        let wire: Vec<u8> = frames.iter().flat_map(Frame::encode).collect();
+        for size in [7, 1_200, 6_500, 50_000] {
+            let (mut chunks, mut buffer, mut seen) = (Chunks::default(), BytesMut::new(), Vec::new());
+            chunks.push(&mut wire.chunks(size).map(Bytes::copy_from_slice).collect::<Vec<_>>());
+            loop {
+                seen.extend(std::iter::from_fn(|| Frame::decode(&mut buffer, FrameLimits::PEER).expect("own bytes")));
+                let reserved = (buffer.len() >= FRAME_HEADER_LEN).then(|| (buffer.as_ptr(), buffer.capacity()));
+                if !chunks.feed(&mut buffer) {
+                    break;
+                }
+                assert!(
+                    reserved.is_none_or(|before| before == (buffer.as_ptr(), buffer.capacity())),
+                    "chunks of {size}"
+                );
+            }
+            assert_eq!((&seen[..], buffer.len()), (&frames[..], 0));
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use esker_types::frame::FRAME_HEADER_LEN;
+use esker_types::frame::{Chunks, FRAME_HEADER_LEN};
 use esker_types::{Frame, FrameError, FrameLimits};
 
 /// Frames up to this size take nothing from the ingress budget: calls and small batches.
@@ -62,6 +62,7 @@ impl Ingress {
 
 pub struct FrameReader {
     stream: quinn::RecvStream,
+    chunks: Chunks,
     buffer: BytesMut,
     limits: FrameLimits,
     ingress: Ingress,
@@ -69,7 +70,7 @@ pub struct FrameReader {
 
 impl FrameReader {
     pub fn new(stream: quinn::RecvStream, limits: FrameLimits, ingress: Ingress) -> Self {
-        Self { stream, buffer: BytesMut::new(), limits, ingress }
+        Self { stream, chunks: Chunks::default(), buffer: BytesMut::new(), limits, ingress }
     }
 
     /// From now on frames may hold a payload of so many bytes, if that is more than they may anyway.
@@ -103,9 +104,12 @@ impl FrameReader {
             if self.buffer.capacity() == self.buffer.len() {
                 self.buffer.reserve(READ_CHUNK);
             }
+            if self.chunks.feed(&mut self.buffer) {
+                continue;
+            }
             let mut chunks = [const { Bytes::new() }; CHUNKS];
             match self.stream.read_chunks(&mut chunks).await? {
-                Some(read) => chunks[..read].iter().for_each(|chunk| self.buffer.extend_from_slice(chunk)),
+                Some(read) => self.chunks.push(&mut chunks[..read]),
                 None if self.buffer.is_empty() => return Ok(None),
                 None => return Err(StreamError::Truncated),
             }
