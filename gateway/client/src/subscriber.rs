@@ -31,7 +31,8 @@ pub struct SubscriberConfig {
     /// The subscription must exist: see [`Admin::create_subscription`](crate::Admin::create_subscription).
     pub subscription: String,
     /// The subscriber prefetches as many records as the application takes in one second: at least one per partition, and at most
-    /// this many. 1 to 50,000, which is the default.
+    /// this many. 1 to 50,000; the default is 4,000. Raise it on links with a long round trip. In mode `key`, prefetched records
+    /// bind their keys to this consumer, so a higher value can lower the subscription's throughput.
     pub prefetch_records: u32,
     /// The same limit in bytes, up to 32 MiB. The default is 16 MiB.
     pub prefetch_bytes: u64,
@@ -45,7 +46,7 @@ impl SubscriberConfig {
         Self {
             topic: topic.to_owned(),
             subscription: subscription.to_owned(),
-            prefetch_records: 50_000,
+            prefetch_records: 4_000,
             prefetch_bytes: 16 << 20,
             auto_renew: true,
             decode: DecodeLimits::default(),
