@@ -1,14 +1,18 @@
 //! Whole batches out of entries: entries hold several, and fetches begin and end between any two.
 
+use std::hint::black_box;
 use std::ops::Range;
 
 use bytes::Bytes;
 use esker_types::ErrorCode;
 use esker_types::Offset;
 use esker_types::error::ErrorInfo;
-use esker_wire::batch::{Batch, BatchHeader};
+use esker_wire::batch::{BATCH_HEADER_LEN, Batch, BatchHeader};
 
 use crate::storage::tail::CachedEntry;
+
+/// Entries whose first header is loaded ahead.
+const PREFETCH: usize = 256;
 
 /// Batches that are sent as they lie.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -31,6 +35,9 @@ pub fn cut(
 ) -> Result<Cut, ErrorInfo> {
     let offset = span.start;
     let mut out = Cut { next: offset, ..Cut::default() };
+    // Loads the first headers into the CPU's cache. The misses overlap here; with small batches they would add up below.
+    let headers = entries.iter().take(PREFETCH).filter_map(|entry| entry.batches.first_chunk::<BATCH_HEADER_LEN>());
+    black_box(headers.fold(0, |all, header| all ^ header[0] ^ header[BATCH_HEADER_LEN - 1]));
     for entry in entries {
         let (mut at, mut begin) = (0, None);
         let mut full = false;
