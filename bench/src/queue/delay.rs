@@ -36,6 +36,12 @@ pub async fn run(rig: &mut Rig, records: u64, spread: Duration) -> Result<Vec<Fi
     // Memory is sampled after a pause, before and after producing, so that freed buffers do not count.
     let pause = spread.min(MEMORY_RETURN);
     sleep(pause).await;
+    let before = memory(rig).await?;
+    rig.client.admin().create_topic("control", PARTITIONS, &[]).await?;
+    produce(&rig.client, "control", records, Duration::ZERO, |number| record(number, began)).await?;
+    sleep(pause).await;
+    let control = memory(rig).await? - before;
+
     let mut figures = Vec::new();
     let (arrivals, growth) = one(rig, "spread", records, (lead + pause, spread), &mut figures).await?;
     let late = arrivals.iter().map(|(arrived, due)| arrived.saturating_sub(*due)).collect();
@@ -44,6 +50,11 @@ pub async fn run(rig: &mut Rig, records: u64, spread: Duration) -> Result<Vec<Fi
         "MiB more in the gateways while all are pending, without tail caches",
         growth / f64::from(1 << 20),
         Bar::AtMost(64.0),
+    ));
+    figures.push(Figure::new(
+        "the same for these records in an ordinary topic",
+        control / f64::from(1 << 20),
+        Bar::None,
     ));
 
     figures.extend(burst(rig, records, lead).await?);
