@@ -380,6 +380,9 @@ pub struct CompareArgs {
     /// Rounds that run first and do not count
     #[arg(long, default_value_t = 2)]
     pub warm_up: u32,
+    /// Esker's gateways. Kafka runs three brokers, and librdkafka uses one connection and one thread for each
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
+    pub gateways: u8,
     /// When the peer has records on its disks [default: later for kafka, otherwise always]
     #[arg(long, value_enum)]
     pub peer_sync: Option<PeerSync>,

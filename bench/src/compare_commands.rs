@@ -29,6 +29,7 @@ pub async fn compare(args: CompareArgs) -> Result<()> {
             partitions: args.partitions,
             workload: args.workload,
         },
+        gateways: args.gateways.into(),
         rounds: args.rounds,
         warm_up: args.warm_up,
         peer_synced: args.peer_sync.map_or(args.peer != Peer::Kafka, |sync| sync == PeerSync::Always),

@@ -32,6 +32,7 @@ pub struct Plan {
     /// For both brokers' data. Emptied at the end.
     pub folder: PathBuf,
     pub load: Load,
+    pub gateways: usize,
     pub rounds: u32,
     /// Rounds that run first and do not count, so that a JVM has compiled its code.
     pub warm_up: u32,
@@ -111,7 +112,7 @@ fn esker(plan: &Plan) -> Spec {
     Spec {
         metadata: 1,
         bookies: COPIES,
-        gateways: 1,
+        gateways: plan.gateways,
         data: plan.folder.join("esker"),
         esker: plan.esker.clone(),
         settings: Vec::new(),

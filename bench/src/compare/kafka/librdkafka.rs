@@ -57,7 +57,9 @@ impl Librdkafka {
 
         let mut client = self.client(bootstrap, topic, load);
         // By default the client pauses for a second whenever its queue is full.
-        client.args(["-C", "-o", "beginning", "-X", "fetch.queue.backoff.ms=10"]);
+        client.args(["-C", "-X", "fetch.queue.backoff.ms=10"]);
+        // With `beginning`, it would wait 0.5 to 1.5 s on its own timers before it has the start offsets.
+        client.args(["-o", "0"]);
         client.args((0..load.partitions).flat_map(|partition| ["-p".to_owned(), partition.to_string()]));
         // The client's own clock starts at the first record, which would hide a slow first fetch.
         let began = Instant::now();
