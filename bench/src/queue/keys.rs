@@ -66,7 +66,10 @@ async fn one(
         let (number, sent_us) = parse(message.record())?;
         let mut observed = observing.lock();
         if message.record().key.as_deref() == Some(STUCK.as_bytes()) {
-            observed.held.push(message);
+            match load {
+                Load::StuckKey => observed.held.push(message),
+                Load::Churn | Load::Steady => drop(message.ack()),
+            }
             return Ok(());
         }
         let before = observed.last[(number / RECORDS_PER_KEY) as usize].replace(number);
@@ -80,7 +83,8 @@ async fn one(
     .await?;
     // The records of a key directly follow each other, so that they are in flight together.
     let record = |number: u64| Record::key_value((number / RECORDS_PER_KEY).to_string(), value(number, now_us(), 100));
-    let stuck = if load == Load::StuckKey { records.div_ceil(STUCK_EVERY) } else { 0 };
+    // The steady run has the second producer too, so that it differs only in the missing acknowledgements.
+    let stuck = if load == Load::Churn { 0 } else { records.div_ceil(STUCK_EVERY) };
     let producing = async {
         let others = produce(&rig.client, topic, records, time, record);
         tokio::try_join!(
