@@ -407,7 +407,7 @@ fn idle(objects: &ObjectsConfig) -> Duration {
     (shortest / 4).clamp(LOOK_MIN, IDLE_MAX)
 }
 
-/// No transaction is open below this offset. In a cluster without transactions that holds for every offset, whoever leads it.
+/// No transaction is open below this offset. In a cluster without transactions that holds for every offset, on any gateway.
 fn decided_upto(gateway: &Gateway, has_transactions: bool, id: PartitionId) -> Offset {
     if !has_transactions {
         return Offset::MAX;
