@@ -116,6 +116,7 @@ enum Fault {
 pub async fn serve<R, W>(
     door: &Arc<KafkaDoor>,
     (from, certified, stranger): (SocketAddr, Option<String>, Stranger),
+    round_trip: Option<Duration>,
     read: R,
     mut write: W,
 ) where
@@ -147,7 +148,7 @@ pub async fn serve<R, W>(
     };
     // Cancel-safe: whichever ends first ends the connection.
     tokio::select! {
-        () = answer_requests(&session, inbox, write) => {}
+        () = answer_requests(&session, Fetcher::new(&session, round_trip), inbox, write) => {}
         () = reading => {}
         () = door.gateway.security.logged_out(&session.principal) => tracing::debug!(%from, "a user's session was ended"),
     }
@@ -255,9 +256,13 @@ fn decode(bytes: Bytes, transactions: bool) -> Result<Decoded, Fault> {
     Ok(Decoded { header, request: Some(request), bytes })
 }
 
-async fn answer_requests<W: AsyncWrite + Unpin>(session: &Session, mut inbox: mpsc::Receiver<Owed>, stream: W) {
+async fn answer_requests<W: AsyncWrite + Unpin>(
+    session: &Session,
+    mut fetcher: Fetcher,
+    mut inbox: mpsc::Receiver<Owed>,
+    stream: W,
+) {
     let mut outbox = Outbox::new(stream, session.gateway().config.kafka.write_timeout.0);
-    let mut fetcher = Fetcher::new(session);
     let mut shares = ShareSessions::default();
     while let Some(Owed { correlation_id, call, work, _room, _admission }) =
         outbox.flush_before(inbox.recv()).await.flatten()

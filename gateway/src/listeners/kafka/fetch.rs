@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Instant as StdInstant;
+use std::time::{Duration, Instant as StdInstant};
 
 use esker_kafka::{Records, Uuid, code, fetch};
 use esker_metadata_core::rights::Operation;
@@ -22,6 +22,7 @@ use super::brokers::{self, Broker, broker_id};
 use super::connection::{Counted, deadline};
 use super::errors;
 use super::fetch_session::FetchSessions;
+use super::fetch_size::FetchSize;
 use super::near;
 use super::offsets_topic;
 use super::partitions;
@@ -36,7 +37,7 @@ use crate::telemetry::usage::{Amount, Door, Tier};
 const COMMITTED: i8 = 1;
 /// Least share of the room for fetches that is asked for; without even that, an answer holds one batch.
 const SHARE_MIN: usize = 64 << 10;
-/// The smallest part of `kafka.fetch-bytes-target` that a partition gets.
+/// The smallest part of a response's target size that a partition gets.
 const PORTION_MIN: usize = 64 << 10;
 
 /// From this version on topics are named by id.
@@ -48,14 +49,16 @@ pub struct Fetcher {
     /// The partitions for which the client was sent to a gateway in its zone.
     sent: near::Sent,
     sessions: FetchSessions,
-    /// The number of partitions that had more records than the last response held.
+    size: FetchSize,
+    /// The number of partitions that had more records in memory than the last response held.
     backlogged: usize,
 }
 
 impl Fetcher {
-    pub fn new(session: &Session) -> Self {
+    pub fn new(session: &Session, round_trip: Option<Duration>) -> Self {
         let replays = Replays::new(session.door.scheduler.clone(), session.number);
-        Self { replays, sent: near::Sent::default(), sessions: FetchSessions::default(), backlogged: 0 }
+        let size = FetchSize::new(round_trip);
+        Self { replays, sent: near::Sent::default(), sessions: FetchSessions::default(), size, backlogged: 0 }
     }
 
     /// The bytes for each partition. A consumer that catches up gets a little of every partition in responses of moderate size,
@@ -102,11 +105,12 @@ struct Budget {
     left: usize,
     /// The part of `left` that records from bookies and the bucket may take.
     replay_left: usize,
-    /// `kafka.fetch-bytes-target`, and a partition's share of it.
+    /// The size from [`FetchSize`], and a partition's share of it.
     target: usize,
     portion: usize,
     taken: usize,
-    /// The number of partitions that have more records than were taken.
+    /// The number of partitions that gave records and have more. Those that are loading do not count: their share would stay unused,
+    /// and the others would need many small responses.
     backlogged: usize,
     /// The records of a partition are not in memory yet.
     loading: bool,
@@ -133,6 +137,7 @@ pub async fn answer(
     }
     let (mut response, room) = gather(session, &call.client_id, fetcher, &mut request).await;
     fetcher.sessions.reduce(&request, &mut response);
+    fetcher.size.on_response(Instant::now());
     (response, room)
 }
 
@@ -148,6 +153,7 @@ async fn gather(
     // In Kafka a fetch that does not wait still returns stored records. Here it waits for them while it has nothing else to send.
     let loads_until = if request.max_wait_ms > 0 { until } else { until + config.fetch_wait_max.0 };
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(config.fetch_bytes_max.as_usize());
+    let target = fetcher.size.on_fetch(Instant::now(), config.fetch_bytes_target.as_usize());
     let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0);
     let committed = request.isolation_level == COMMITTED && Transactions::are_served(session.gateway());
     let rack = request.rack_id.as_str();
@@ -159,7 +165,6 @@ async fn gather(
         let mut room = take_room(session, wanted);
         let left = room.as_ref().map_or(0, Counted::bytes);
         let replay_left = left - wanted_live(&asked, &fetcher.replays).min(left / 2);
-        let target = config.fetch_bytes_target.as_usize();
         let (portion, throttled) = (fetcher.portion(target), quota.is_none());
         let mut budget =
             Budget { left, replay_left, target, portion, taken: 0, backlogged: 0, loading: false, throttled };
@@ -170,7 +175,8 @@ async fn gather(
         let urgent = taken.iter().any(|taken| taken.error.is_some() || taken.elsewhere.is_some());
         let awaits_load = budget.loading && budget.taken == 0;
         // Records that exist but are not in this response count towards `min_bytes`: the next fetch gets them.
-        let enough = (budget.taken >= bytes_min && !awaits_load) || (budget.taken > 0 && budget.backlogged > 0);
+        let has_more = budget.loading || budget.backlogged > 0;
+        let enough = (budget.taken >= bytes_min && !awaits_load) || (budget.taken > 0 && has_more);
         let until = if awaits_load { loads_until } else { until };
         if enough || urgent || budget.throttled || Instant::now() >= until || asked.is_empty() {
             if let Some(room) = &mut room {
@@ -400,7 +406,7 @@ async fn read(
     }
     // Also if the response is full: the load then runs while the client processes this one.
     let Some(ready) = replays.lookup(handle, (news, committed), offset, limit.min(budget.portion()))? else {
-        (budget.loading, budget.backlogged) = (true, budget.backlogged + 1);
+        budget.loading = true;
         return Ok(Taken::default());
     };
     let Ready { mut start, end: ready_end, mut entries, aborted, source } = ready;

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::connection;
+use super::fetch_size;
 use crate::config::ListenerConfig;
 use crate::config::principals::{self, Names};
 use crate::coordinators::groups::Groups;
@@ -221,11 +222,12 @@ pub async fn accept(door: Arc<KafkaDoor>) {
 async fn serve(door: &Arc<KafkaDoor>, stream: TcpStream, from: SocketAddr) {
     // Answers are written whole; waiting for more to send would only delay them.
     let _ = stream.set_nodelay(true);
+    let round_trip = fetch_size::round_trip(&stream);
     let stranger = door.gateway.security.strangers.enter(from.ip());
     match &door.listener.tls {
         None => {
             let (read, write) = stream.into_split();
-            connection::serve(door, (from, None, stranger), read, write).await;
+            connection::serve(door, (from, None, stranger), round_trip, read, write).await;
         }
         Some(tls) => {
             let limit = door.gateway.config.kafka.first_request_timeout.0;
@@ -245,7 +247,7 @@ async fn serve(door: &Arc<KafkaDoor>, stream: TcpStream, from: SocketAddr) {
                             }
                         };
                     let (read, write) = tokio::io::split(stream);
-                    connection::serve(door, (from, certified, stranger), read, write).await;
+                    connection::serve(door, (from, certified, stranger), round_trip, read, write).await;
                 }
                 Ok(Err(error)) => match principals::rejection(&error.to_string()) {
                     Some(reason) => door.gateway.security.certificate_rejected(&door.listener.name, from, &reason),

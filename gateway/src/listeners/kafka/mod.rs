@@ -20,6 +20,7 @@ mod epochs;
 mod errors;
 mod fetch;
 mod fetch_session;
+mod fetch_size;
 mod frames;
 mod groups;
 mod lineup;
