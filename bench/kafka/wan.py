@@ -23,7 +23,7 @@ import threading
 import time
 
 TUNSETIFF, IFF_TUN_NO_PI = 0x400454CA, 0x1001
-BROKER, CLIENT = "10.77.0.1", "10.77.0.2"
+SUBNET, BROKER, CLIENT = "10.77.0.0/24", "10.77.0.1", "10.77.0.2"
 # Round trip in milliseconds, and the share of packets that is lost in each direction.
 LINKS = [(0, 0.0), (2, 0.0), (2, 0.001), (40, 0.0), (40, 0.001)]
 # The queue of a router: further packets are dropped.
@@ -31,13 +31,15 @@ PACKETS_MAX = 10_000
 
 
 class Link:
-    def __init__(self, namespaces: dict[str, str]) -> None:
+    def __init__(self, namespaces: dict[str, str], congestion: str | None) -> None:
         self.delay, self.loss, self.ends = 0.0, 0.0, []
         for address, namespace in namespaces.items():
             end = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
             fcntl.ioctl(end, TUNSETIFF, struct.pack("16sH", namespace.encode(), IFF_TUN_NO_PI))
             subprocess.run(["ip", "link", "set", namespace, "netns", namespace], check=True)
             script = f"link set lo up\naddr add {address}/24 dev {namespace}\nlink set {namespace} mtu 1500 txqueuelen 2000 up\n"
+            if congestion:
+                script += f"route replace {SUBNET} dev {namespace} congctl {congestion}\n"
             subprocess.run(["ip", "-n", namespace, "-batch", "-"], input=script, text=True, check=True)
             self.ends.append(end)
         threading.Thread(target=self.run, daemon=True).start()
@@ -77,7 +79,7 @@ def measure(options: argparse.Namespace, inside: list[str], ca: str, megabytes: 
         "QUIC produce": [options.bench, "produce", *native, "--records", records, "--record-bytes", "1000", "--producers", "1"],
         "TCP produce": [*kafka, "-P", "-a", "-1", "-s", "1000", "-X", "sticky.partitioning.linger.ms=0"],
         "QUIC consume": [options.bench, "consume", *native, "--secs", "600"],
-        "TCP consume": [*kafka, "-C", "-o", "beginning", "-X", "fetch.queue.backoff.ms=10", *(f"-p{index}" for index in range(4))],
+        "TCP consume": [*kafka, "-C", "-o", "0", "-X", "fetch.queue.backoff.ms=10", *(f"-p{index}" for index in range(4))],
     }
     rates = {}
     for name, command in commands.items():
@@ -92,6 +94,7 @@ def main() -> None:
     for name in "esker", "bench", "librdkafka":
         parser.add_argument(name, type=os.path.abspath)
     parser.add_argument("--rounds", type=int, default=3, help="default 3")
+    parser.add_argument("--tcp-congestion", metavar="ALGORITHM", help="such as cubic, which QUIC uses (default: the kernel's)")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the broker")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -100,7 +103,7 @@ def main() -> None:
     try:
         for namespace in namespaces.values():
             subprocess.run(["ip", "netns", "add", namespace], check=True)
-        link = Link(namespaces)
+        link = Link(namespaces, options.tcp_congestion)
         with tempfile.TemporaryDirectory(prefix="esker-wan-") as data:
             command = ["ip", "netns", "exec", namespaces[BROKER], options.esker, "standalone", "--data", data, "--quic", f"{BROKER}:4433",
                        "--kafka", f"{BROKER}:9092", "--object-store", "none", *(f"--set={setting}" for setting in options.set)]

@@ -15,8 +15,8 @@ pub async fn queue(command: QueueCommand) -> Result<()> {
         QueueCommand::Quiet { partitions, time, common } => {
             run(common, async |rig| throughput::quiet(rig, partitions, time.0).await).await
         }
-        QueueCommand::Keys { keys, consumers, time, common } => {
-            run(common, async |rig| keys::run(rig, keys, consumers.into(), time.0).await).await
+        QueueCommand::Keys { keys, consumers, time, rounds, common } => {
+            run(common, async |rig| keys::run(rig, keys, consumers.into(), time.0, rounds).await).await
         }
         QueueCommand::Crash { records, common } => run(common, async |rig| faults::crash(rig, records).await).await,
         QueueCommand::Moves { moves, common } => run(common, async |rig| faults::moves(rig, moves).await).await,

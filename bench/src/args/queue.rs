@@ -32,9 +32,12 @@ pub enum QueueCommand {
         keys: u64,
         #[arg(long, default_value_t = 50, value_parser = value_parser!(u16).range(1..))]
         consumers: u16,
-        /// Duration of each of the three runs
+        /// Duration of each run
         #[arg(long, default_value = "30s")]
         time: Interval,
+        /// Pairs of runs with and without a stuck key
+        #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..))]
+        rounds: u32,
         #[command(flatten)]
         common: Common,
     },

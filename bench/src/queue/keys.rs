@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use super::workers::{Tally, Workers};
 use super::{Bar, Figure, Rig, now_us, p99_ms, parse, produce, value};
+use crate::load::stats::median;
 
 const RECORDS_PER_KEY: u64 = 4;
 const CHURN_INTERVAL: Duration = Duration::from_millis(200);
@@ -33,21 +34,38 @@ enum Load {
     StuckKey,
 }
 
-/// Three runs that each take `time`.
-pub async fn run(rig: &Rig, keys: u64, consumers: usize, time: Duration) -> Result<Vec<Figure>> {
+/// One run with churn, then `rounds` pairs of runs with and without a stuck key. Each run takes `time`.
+pub async fn run(rig: &Rig, keys: u64, consumers: usize, time: Duration, rounds: u32) -> Result<Vec<Figure>> {
     let clients = rig.clients(consumers).await?;
-    let (mut figures, mut p99) = (Vec::new(), Vec::new());
-    for (topic, load) in [("churn", Load::Churn), ("steady", Load::Steady), ("stuck-key", Load::StuckKey)] {
-        let (observed, tally) = one(rig, &clients, topic, load, (keys, time)).await?;
-        figures.push(Figure::violations(format!("records out of order, {topic}"), observed.out_of_order));
-        figures.push(Figure::violations(format!("records lost, {topic}"), tally.missing()));
-        figures.push(Figure::new(format!("records delivered twice, {topic}"), tally.duplicates() as f64, Bar::None));
+    let (mut out_of_order, mut lost, mut twice) = (0, 0, 0);
+    let mut p99 = async |name: &str, round: u32, load: Load| {
+        let (observed, tally) = one(rig, &clients, &format!("{name}-{round}"), load, (keys, time)).await?;
+        out_of_order += observed.out_of_order;
+        lost += tally.missing();
+        twice += tally.duplicates();
         let latency = p99_ms(observed.latencies_us);
-        figures.push(Figure::new(format!("ms p99 latency, {topic}"), latency, Bar::None));
-        p99.push(latency);
+        eprintln!("round {round}, {name}: p99 {latency:.1} ms");
+        anyhow::Ok(latency)
+    };
+    let churn = p99("churn", 1, Load::Churn).await?;
+    let (mut steady, mut stuck) = (Vec::new(), Vec::new());
+    for round in 1..=rounds {
+        let mut runs = [("steady", Load::Steady, &mut steady), ("stuck-key", Load::StuckKey, &mut stuck)];
+        runs.rotate_left(round as usize % 2);
+        for (name, load, latencies) in runs {
+            latencies.push(p99(name, round, load).await?);
+        }
     }
-    figures.push(Figure::new("p99 with a stuck key / steady", p99[2] / p99[1], Bar::AtMost(1.1)));
-    Ok(figures)
+    let ratios: Vec<f64> = stuck.iter().zip(&steady).map(|(stuck, steady)| stuck / steady).collect();
+    Ok(vec![
+        Figure::violations("records out of order", out_of_order),
+        Figure::violations("records lost", lost),
+        Figure::new("records delivered twice", twice as f64, Bar::None),
+        Figure::new("ms p99 latency with churn", churn, Bar::None),
+        Figure::new("ms p99 latency, steady", median(&steady), Bar::None),
+        Figure::new("ms p99 latency with a stuck key", median(&stuck), Bar::None),
+        Figure::new("p99 with a stuck key / steady", median(&ratios), Bar::AtMost(1.1)),
+    ])
 }
 
 async fn one(

@@ -24,7 +24,7 @@ async fn acks_key_order_and_timers_survive_moves_and_a_killed_leader() {
     let spec = with_few_zeros(Spec { metadata: 1, bookies: 3, gateways: 2, data, esker: ESKER.into(), settings });
     let mut rig = Rig::start(spec).await.expect("a cluster");
     check(faults::moves(&rig, 3).await);
-    check(keys::run(&rig, 200, 3, Duration::from_millis(400)).await);
+    check(keys::run(&rig, 200, 3, Duration::from_millis(400), 1).await);
     check(faults::crash(&mut rig, 500).await);
     check(delay::burst(&mut rig, 500, Duration::from_millis(300)).await);
 }
