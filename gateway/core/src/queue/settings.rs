@@ -272,7 +272,7 @@ impl Default for Limits {
             pass_offsets: 65_536,
             fast_records: 256,
             forward_records: 8_192,
-            resident_timers: 32_768,
+            resident_timers: 16_384,
             block_timers: 4_096,
             blocks: 25_000,
             decisions: 50_000,
