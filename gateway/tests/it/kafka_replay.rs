@@ -149,6 +149,30 @@ async fn the_partitions_of_a_lagging_consumer_share_a_response_and_each_gets_a_b
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitions_that_are_loading_take_no_share_of_the_response() {
+    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
+    let change = |config: &mut Config| {
+        (config.tail_cache, config.kafka.fetch_bytes_target) = (ByteCount::kib(512), ByteCount::kib(300));
+    };
+    let mut kafka = start(&mut world, change).await;
+    kafka.create("t", 9, &[]).await;
+    kafka.create("filler", 1, &[]).await;
+    produce(&mut kafka, "t", 0..8, RECORD).await;
+    produce(&mut kafka, "filler", 0..1, 600 << 10).await;
+    for _ in 0..10 {
+        produce(&mut kafka, "t", 8..9, 40 << 10).await;
+    }
+    world.bookies[&1].hold_reads(true);
+    // The second response uses the shares that the first one found.
+    for _ in 0..2 {
+        let response = kafka.fetch(11, from_start(0..9, PATIENT_MS)).await;
+        assert_eq!(served(&response), [8]);
+        let records = response.responses[0].partitions[8].records.0.concat();
+        assert_eq!(split(records.into(), true).count(), 7);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn loads_stay_within_the_budget_and_a_stalled_consumer_blocks_no_other() {
     let (world, mut first) = cold_and_live(24, |config| {
         let scan = &mut config.objects.cache.scan;
