@@ -3,8 +3,14 @@
 use crate::workspace::{PURE, files, manifests, read, relative, root};
 
 /// Files that may hold `unsafe`, each with its reason beside the code.
-const UNSAFE_ALLOWED: [&str; 5] =
-    ["bookie/src/", "metadata/threads/src/", "bench/src/", "deploy/esker/src/", "gateway/quic/src/"];
+const UNSAFE_ALLOWED: [&str; 6] = [
+    "bookie/src/",
+    "metadata/threads/src/",
+    "bench/src/",
+    "deploy/esker/src/",
+    "gateway/quic/src/",
+    "gateway/src/listeners/kafka/fetch_size.rs",
+];
 
 fn production(path: &str) -> bool {
     !path.contains("/tests/") && !path.contains("/benches/") && !path.ends_with("tests.rs")
