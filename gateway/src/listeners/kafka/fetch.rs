@@ -38,7 +38,7 @@ const COMMITTED: i8 = 1;
 /// Least share of the room for fetches that is asked for; without even that, an answer holds one batch.
 const SHARE_MIN: usize = 64 << 10;
 /// The smallest part of a response's target size that a partition gets.
-const PORTION_MIN: usize = 64 << 10;
+const PORTION_MIN: usize = 32 << 10;
 
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION: i16 = 13;
@@ -137,7 +137,6 @@ pub async fn answer(
     }
     let (mut response, room) = gather(session, &call.client_id, fetcher, &mut request).await;
     fetcher.sessions.reduce(&request, &mut response);
-    fetcher.size.on_response(Instant::now());
     (response, room)
 }
 
@@ -183,6 +182,7 @@ async fn gather(
                 room.shrink(budget.taken);
             }
             fetcher.backlogged = budget.backlogged;
+            fetcher.size.on_response(Instant::now(), budget.taken);
             let replayed = asked.iter().zip(&taken).filter_map(|(asked, taken)| asked.partition.zip(taken.replayed_to));
             replayed.for_each(|(partition, offset)| fetcher.replays.advance(partition, offset));
             fetcher.replays.schedule(bytes_max);

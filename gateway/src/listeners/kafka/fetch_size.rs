@@ -11,14 +11,17 @@ use tokio::time::Instant;
 const TARGET_MIN: usize = 1 << 20;
 /// Bytes for each microsecond of TCP's round-trip time. At 1 GB/s, the round trip then takes a tenth of the time.
 const PER_ROUND_TRIP_US: u128 = 10_000;
-/// Bytes for each microsecond between a response and the next fetch, which includes the client's processing.
+/// Bytes for each microsecond between a response and the next fetch.
 const PER_TURNAROUND_US: u128 = 1_000;
+/// The time to send and parse a response is not distance. Without this allowance, large responses would justify themselves.
+const TRANSFER_NS_PER_BYTE: u64 = 2;
 
 /// The distance of one connection's consumer.
 pub struct FetchSize {
     round_trip: Option<Duration>,
     /// The shortest time from a response to the next fetch. Behind a proxy, TCP measures only the distance to the proxy.
     turnaround: Option<Duration>,
+    /// When a near consumer has processed the last response.
     responded: Option<Instant>,
 }
 
@@ -29,7 +32,7 @@ impl FetchSize {
 
     /// The target for a fetch that arrives at `now`.
     pub fn on_fetch(&mut self, now: Instant, target_max: usize) -> usize {
-        let turnaround = self.responded.take().map(|responded| now - responded);
+        let turnaround = self.responded.take().map(|responded| now.saturating_duration_since(responded));
         self.turnaround = self.turnaround.into_iter().chain(turnaround).min();
         let Some(round_trip) = self.round_trip else { return target_max };
         let by_turnaround = self.turnaround.unwrap_or_default().as_micros() * PER_TURNAROUND_US;
@@ -37,8 +40,8 @@ impl FetchSize {
         usize::try_from(bytes).unwrap_or(usize::MAX).clamp(TARGET_MIN.min(target_max), target_max)
     }
 
-    pub fn on_response(&mut self, now: Instant) {
-        self.responded = Some(now);
+    pub fn on_response(&mut self, now: Instant, bytes: usize) {
+        self.responded = now.checked_add(Duration::from_nanos((bytes as u64).saturating_mul(TRANSFER_NS_PER_BYTE)));
     }
 }
 
@@ -77,7 +80,7 @@ mod tests {
             let target = size.on_fetch(now, target_max);
             // The fetch's own wait does not count.
             now += Duration::from_millis(500);
-            size.on_response(now);
+            size.on_response(now, 0);
             target
         };
         [0].iter().chain(turnarounds).map(fetch).collect()
@@ -95,6 +98,15 @@ mod tests {
     fn a_distant_consumer_behind_a_near_proxy_gets_large_responses() {
         assert_eq!(targets(Some(30), &[40_000, 41_000], MAX), [1 << 20, MAX, MAX]);
         assert_eq!(targets(Some(30), &[4_000, 500, 90_000], MAX), [1 << 20, 4_000_000, 1 << 20, 1 << 20], "a pause");
+    }
+
+    #[test]
+    fn the_time_for_a_large_response_does_not_count_as_distance() {
+        let (mut size, now) = (FetchSize::new(Some(Duration::from_micros(30))), Instant::now());
+        size.on_response(now, 4_000_000);
+        assert_eq!(size.on_fetch(now + Duration::from_millis(11), MAX), 3_000_000);
+        size.on_response(now, 4_000_000);
+        assert_eq!(size.on_fetch(now + Duration::from_millis(6), MAX), 1 << 20);
     }
 
     #[cfg(target_os = "linux")]

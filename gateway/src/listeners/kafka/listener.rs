@@ -209,7 +209,10 @@ pub async fn accept(door: Arc<KafkaDoor>) {
         door.tasks.spawn(async move {
             running.gateway.telemetry.metrics.kafka_connections.inc();
             let serving = async {
-                tokio::time::sleep(wait).await;
+                // Even an empty sleep lasts until the timer's next millisecond.
+                if !wait.is_zero() {
+                    tokio::time::sleep(wait).await;
+                }
                 serve(&running, stream, from).await;
             };
             cancel.run_until_cancelled(serving).await;
