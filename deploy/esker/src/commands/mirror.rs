@@ -66,7 +66,7 @@ pub async fn run(command: args::Mirror) -> Result<()> {
         }
         args::Mirror::Back { clusters, topics, finish, .. } => {
             logging::start("warn");
-            open(&clusters).await?.back(&topics.patterns, finish, &cancelled_by_signal(), &progress).await?;
+            open(&clusters).await?.back(&topics.patterns, finish, &cancelled_by_signal()?, &progress).await?;
             if finish {
                 eprintln!(
                     "the source has every record, and the group offsets that were ahead; restart the clients with its address"
@@ -99,15 +99,14 @@ async fn open(clusters: &Clusters) -> Result<Mirror> {
     Ok(Mirror::new(config, connect::connect(&clusters.connect).await?)?)
 }
 
-fn cancelled_by_signal() -> CancellationToken {
+fn cancelled_by_signal() -> Result<CancellationToken> {
     let cancel = CancellationToken::new();
-    let trigger = cancel.clone();
+    let (signalled, trigger) = (roles::stop_signal()?, cancel.clone());
     tokio::spawn(async move {
-        if roles::asked_to_stop().await.is_ok() {
-            trigger.cancel();
-        }
+        signalled.await;
+        trigger.cancel();
     });
-    cancel
+    Ok(cancel)
 }
 
 async fn serve(clusters: &Clusters, http: Option<&str>) -> Result<()> {
@@ -115,7 +114,7 @@ async fn serve(clusters: &Clusters, http: Option<&str>) -> Result<()> {
     logging::start("info");
     limits::raise();
     memory::avoid_huge_pages();
-    let cancel = cancelled_by_signal();
+    let cancel = cancelled_by_signal()?;
     let (mut registry, connected) = (Registry::default(), Arc::new(AtomicBool::new(false)));
     let metrics = Metrics::new(&mut registry);
     if let Some(address) = http {

@@ -14,6 +14,6 @@ mod standalone;
 pub use files::{BookieFile, GatewayFile, MetadataFile};
 pub use metadata_client::{boot_id, links, metadata_store};
 pub use node::{NodeConfig, TlsPaths};
-pub use process::{asked_to_stop, ready};
+pub use process::{asked_to_stop, ready, stop_signal};
 pub use single::{bookie, configured, gateway, metadata};
 pub use standalone::{METADATA_LINK, lock, standalone};

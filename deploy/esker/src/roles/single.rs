@@ -59,8 +59,7 @@ pub async fn metadata(configured: Configured<MetadataFile>) -> Result<()> {
     let (ready, board) = (server.clone(), server.conditions().clone());
     certificates.watch(name, board.clone(), &mut registry, cancel);
     door.tell(registry, vec![("metadata", Box::new(move || ready.ready()))], vec![board]);
-    process::ready();
-    let ended = until_stopped(&door, server.failed()).await;
+    let ended = process::serve(&door, &[], server.failed()).await;
     server.stop().await;
     ended
 }
@@ -85,8 +84,7 @@ pub async fn bookie(configured: Configured<BookieFile>) -> Result<()> {
     let (ready, board) = (server.clone(), server.conditions().clone());
     certificates.watch(name, board.clone(), &mut registry, cancel);
     door.tell(registry, vec![("bookie", Box::new(move || ready.ready()))], vec![board]);
-    process::ready();
-    let ended = until_stopped(&door, server.failed()).await;
+    let ended = process::serve(&door, &[], server.failed()).await;
     server.stop().await;
     ended
 }
@@ -116,8 +114,7 @@ pub async fn gateway(configured: Configured<GatewayFile>) -> Result<()> {
     let (ready, board) = (server.readiness(), server.conditions().clone());
     certificates.watch(name, board.clone(), &mut registry, cancel.clone());
     door.tell(registry, vec![("gateway", Box::new(ready))], vec![board]);
-    process::ready();
-    let ended = until_stopped(&door, server.failed()).await;
+    let ended = process::serve(&door, &[], server.failed()).await;
     server.stop().await;
     cancel.cancel();
     ended
@@ -142,7 +139,7 @@ async fn started<S, E: Into<anyhow::Error>>(
     tokio::select! {
         biased;
         started = starting => Ok(Some(started.map_err(Into::into)?)),
-        stopped = until_stopped(door, never) => {
+        stopped = until_stopped(door, process::stop_signal()?, never) => {
             cancel.cancel();
             stopped.map(|()| None)
         }

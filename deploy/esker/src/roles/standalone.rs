@@ -23,7 +23,7 @@ use super::console;
 use super::files::StandaloneFile;
 use super::metadata_client::{boot_id, metadata_store, tls};
 use super::node::TlsPaths;
-use super::process::{self, until_stopped};
+use super::process;
 use crate::args::Standalone;
 use crate::certificate::certificate;
 use crate::config::{Layers, in_force, load};
@@ -56,21 +56,21 @@ pub async fn standalone(args: Standalone) -> Result<()> {
     let process = Process::new(settings, recent, door.clone());
     let public_url = console::public_url(&config.gateway.console.public_url)?;
     let roles = Roles::start(&args, config, process).await?;
-    eprintln!(
+    let mut banner = vec![format!(
         "esker is ready: clients at {}, health and metrics at http://{}",
         roles.gateway.addresses().quic,
         door.address()
-    );
+    )];
     if let Some(kafka) = roles.gateway.addresses().kafka {
-        eprintln!("Kafka clients: bootstrap.servers={kafka}");
+        banner.push(format!("Kafka clients: bootstrap.servers={kafka}"));
     }
     if door.address().ip().is_loopback() {
         let ca = args.data.join(AUTHORITY);
         door.show(console::of_gateway(&[], &roles.gateway, Trust::CaFile(ca), true, public_url)?);
-        eprintln!("console: open http://{} in a browser", door.address());
+        banner.push(format!("console: open http://{} in a browser", door.address()));
     }
-    eprintln!("data and certificates are in {}; stop with Ctrl-C", args.data.display());
-    roles.run(&door).await
+    banner.push(format!("data and certificates are in {}; stop with Ctrl-C", args.data.display()));
+    roles.run(&door, &banner).await
 }
 
 /// One process per data folder. The lock goes with the process, however it ends.
@@ -136,7 +136,7 @@ impl Roles {
     }
 
     /// Until a signal or a failure; then stops in reverse order.
-    async fn run(self, door: &Door) -> Result<()> {
+    async fn run(self, door: &Door, banner: &[String]) -> Result<()> {
         let Self { metadata, bookies, gateway, registry, cancel } = self;
         let mut ready: Vec<(&'static str, Readiness)> = vec![("gateway", Box::new(gateway.readiness()))];
         for bookie in bookies.clone() {
@@ -147,10 +147,9 @@ impl Roles {
         let boards = bookies.iter().map(|bookie| bookie.conditions().clone());
         let boards = boards.chain([metadata.conditions().clone(), gateway.conditions().clone()]);
         door.tell(registry, ready, boards.collect());
-        process::ready();
         let bookie_failed = futures_util::future::select_all(bookies.iter().map(|bookie| Box::pin(bookie.failed())));
         let ended = tokio::select! {
-            ended = until_stopped(door, metadata.failed()) => ended,
+            ended = process::serve(door, banner, metadata.failed()) => ended,
             (reason, ..) = bookie_failed => {
                 door.stopping();
                 Err(anyhow::anyhow!(reason))
