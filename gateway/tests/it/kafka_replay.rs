@@ -149,6 +149,39 @@ async fn the_partitions_of_a_lagging_consumer_share_a_response_and_each_gets_a_b
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_lagging_partitions_take_turns_and_a_live_one_is_in_every_response() {
+    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
+    let change = |config: &mut Config| {
+        (config.tail_cache, config.kafka.fetch_bytes_target) = (ByteCount::mib(16), ByteCount::kib(300));
+    };
+    let mut kafka = start(&mut world, change).await;
+    kafka.create("t", 4, &[]).await;
+    kafka.create("filler", 1, &[]).await;
+    for _ in 0..8 {
+        produce(&mut kafka, "t", 0..3, 200 << 10).await;
+    }
+    let (mut positions, mut responses) = (vec![(0, 0), (1, 0), (2, 0), (3, 0)], Vec::new());
+    for _ in 0..5 {
+        produce(&mut kafka, "t", 3..4, RECORD).await;
+        let response = kafka.fetch(11, fetch_of("t", &positions, 1 << 20)).await;
+        for (partition, (_, position)) in response.responses[0].partitions.iter().zip(&mut positions) {
+            *position += split(partition.records.0.concat().into(), true).count() as i64;
+        }
+        responses.push(served(&response));
+    }
+    assert_eq!(responses, [vec![0, 1, 2, 3], vec![0, 3], vec![1, 3], vec![2, 3], vec![0, 3]]);
+    assert_eq!(positions, [(0, 5), (1, 3), (2, 3), (3, 5)]);
+
+    // The cache drops the oldest records, among them those of the partition whose turn is next. Another is served instead.
+    for _ in 0..18 {
+        produce(&mut kafka, "filler", 0..1, 768 << 10).await;
+    }
+    world.bookies[&1].hold_reads(true);
+    let request = fetch::Request { max_wait_ms: PATIENT_MS, ..fetch_of("t", &positions, 1 << 20) };
+    assert_eq!(served(&kafka.fetch(11, request).await), [0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_that_are_loading_take_no_share_of_the_response() {
     let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
     let change = |config: &mut Config| {

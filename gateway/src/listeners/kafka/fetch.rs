@@ -23,6 +23,7 @@ use super::connection::{Counted, deadline};
 use super::errors;
 use super::fetch_session::FetchSessions;
 use super::fetch_size::FetchSize;
+use super::fetch_turns::{Backlog, Outcome, Position, TURN_BYTES, Turn, Turns};
 use super::near;
 use super::offsets_topic;
 use super::partitions;
@@ -50,6 +51,7 @@ pub struct Fetcher {
     sent: near::Sent,
     sessions: FetchSessions,
     size: FetchSize,
+    turns: Turns,
     /// The number of partitions that had more records in memory than the last response held.
     backlogged: usize,
 }
@@ -58,13 +60,24 @@ impl Fetcher {
     pub fn new(session: &Session, round_trip: Option<Duration>) -> Self {
         let replays = Replays::new(session.door.scheduler.clone(), session.number);
         let size = FetchSize::new(round_trip);
-        Self { replays, sent: near::Sent::default(), sessions: FetchSessions::default(), size, backlogged: 0 }
+        let (sent, sessions, turns) = Default::default();
+        Self { replays, sent, sessions, size, turns, backlogged: 0 }
     }
 
     /// The bytes for each partition. A consumer that catches up gets a little of every partition in responses of moderate size,
     /// instead of a few partitions in responses of 50 MiB, for which clients allocate new memory each time.
     fn portion(&self, target: usize) -> usize {
         target / self.backlogged.max(1)
+    }
+
+    /// Partitions take turns only if all are in the tail cache. A replay gets a share of every response, and would crowd them out.
+    fn plan(&self, asked: &[Asked], target: usize) -> Vec<Turn> {
+        let is_cached = self.replays.is_empty();
+        let position = |Asked { request, partition, .. }: &Asked| {
+            let (offset, bytes_max) = (request.fetch_offset, usize::try_from(request.partition_max_bytes).ok()?);
+            Some(Position { partition: partition.filter(|_| is_cached)?, offset, bytes_max })
+        };
+        self.turns.plan(asked.iter().map(position), target)
     }
 }
 
@@ -92,6 +105,8 @@ struct Taken {
     tier: Tier,
     /// The offset after the records, if they come from the read scheduler.
     replayed_to: Option<Offset>,
+    /// Set if the tail cache has more records.
+    outcome: Option<Outcome>,
     /// Transactions that were taken back there.
     aborted: Vec<Aborted>,
     news: Option<News>,
@@ -121,8 +136,11 @@ struct Budget {
 impl Budget {
     /// A further limit for the next partition, which its first batch may exceed. The share is known only after a response with a
     /// backlog, so the target also limits the sum.
-    fn portion(&self) -> usize {
-        self.portion.min(self.target.saturating_sub(self.taken)).max(PORTION_MIN)
+    fn portion(&self, turn: Turn) -> usize {
+        match turn {
+            Turn::Now => TURN_BYTES,
+            _ => self.portion.min(self.target.saturating_sub(self.taken)).max(PORTION_MIN),
+        }
     }
 }
 
@@ -168,13 +186,20 @@ async fn gather(
         let mut budget =
             Budget { left, replay_left, target, portion, taken: 0, backlogged: 0, loading: false, throttled };
         let mut taken = Vec::with_capacity(asked.len());
-        for partition in &mut asked {
-            taken.push(take(session, fetcher, (rack, committed), partition, &mut budget).await);
+        let turns = fetcher.plan(&asked, target);
+        for (partition, turn) in asked.iter_mut().zip(&turns) {
+            taken.push(take(session, fetcher, (rack, committed), (partition, *turn), &mut budget).await);
+        }
+        let postponed = turns.contains(&Turn::Later);
+        // The partitions whose turn it was had nothing after all, for example because the cache has dropped their records.
+        if postponed && budget.taken == 0 {
+            fetcher.turns.clear();
+            continue;
         }
         let urgent = taken.iter().any(|taken| taken.error.is_some() || taken.elsewhere.is_some());
         let awaits_load = budget.loading && budget.taken == 0;
         // Records that exist but are not in this response count towards `min_bytes`: the next fetch gets them.
-        let has_more = budget.loading || budget.backlogged > 0;
+        let has_more = budget.loading || budget.backlogged > 0 || postponed;
         let enough = (budget.taken >= bytes_min && !awaits_load) || (budget.taken > 0 && has_more);
         let until = if awaits_load { loads_until } else { until };
         if enough || urgent || budget.throttled || Instant::now() >= until || asked.is_empty() {
@@ -182,6 +207,9 @@ async fn gather(
                 room.shrink(budget.taken);
             }
             fetcher.backlogged = budget.backlogged;
+            fetcher
+                .turns
+                .on_response(asked.iter().zip(&taken).filter_map(|(asked, taken)| asked.partition.zip(taken.outcome)));
             fetcher.size.on_response(Instant::now(), budget.taken);
             let replayed = asked.iter().zip(&taken).filter_map(|(asked, taken)| asked.partition.zip(taken.replayed_to));
             replayed.for_each(|(partition, offset)| fetcher.replays.advance(partition, offset));
@@ -339,7 +367,7 @@ async fn take(
     session: &Session,
     fetcher: &mut Fetcher,
     (rack, committed): (&str, bool),
-    asked: &mut Asked,
+    (asked, turn): (&mut Asked, Turn),
     budget: &mut Budget,
 ) -> Taken {
     let following = match &mut asked.state {
@@ -356,7 +384,10 @@ async fn take(
         }
     }
     let read = match checked {
-        Ok(()) => read(session, &mut fetcher.replays, following, (news, committed), &asked.request, budget).await,
+        Ok(()) if turn == Turn::Later => Ok(Taken { outcome: Some(Outcome::Waits), ..Taken::default() }),
+        Ok(()) => {
+            read(session, &mut fetcher.replays, following, (news, committed), (&asked.request, turn), budget).await
+        }
         Err(error) => Err(error),
     };
     match read {
@@ -392,7 +423,7 @@ async fn read(
     replays: &mut Replays,
     Following { handle, holds_offsets, .. }: &Following,
     (news, committed): (News, bool),
-    request: &fetch::RequestPartition,
+    (request, turn): (&fetch::RequestPartition, Turn),
     budget: &mut Budget,
 ) -> Result<Taken, ErrorInfo> {
     let gateway = session.gateway();
@@ -405,7 +436,7 @@ async fn read(
         return Ok(Taken::default());
     }
     // Also if the response is full: the load then runs while the client processes this one.
-    let Some(ready) = replays.lookup(handle, (news, committed), offset, limit.min(budget.portion()))? else {
+    let Some(ready) = replays.lookup(handle, (news, committed), offset, limit.min(budget.portion(turn)))? else {
         budget.loading = true;
         return Ok(Taken::default());
     };
@@ -419,7 +450,7 @@ async fn read(
     }
     let is_replay = source != Source::Tail;
     let limit = if is_replay { limit.min(budget.replay_left) } else { limit };
-    let portion = cut(&entries, start..end.min(ready_end), limit.min(budget.portion()), true)?;
+    let portion = cut(&entries, start..end.min(ready_end), limit.min(budget.portion(turn)), true)?;
     let cut = if portion.len <= limit || at_least_one { portion } else { Cut { next: start, ..Cut::default() } };
     let cut = if *holds_offsets { offsets_topic::translate(cut, limit, at_least_one)? } else { cut };
     let replayed_to = (cut.len > 0 && aborted.is_some()).then_some(cut.next);
@@ -437,7 +468,12 @@ async fn read(
     if is_replay {
         budget.replay_left = budget.replay_left.saturating_sub(cut.len);
     }
+    let outcome = (!is_replay && cut.next < end).then(|| match cut.len {
+        0 => Outcome::Waits,
+        len => Outcome::Lags(Backlog::after(start..cut.next, len, end)),
+    });
     Ok(Taken {
+        outcome,
         records: Records(cut.parts),
         len: cut.len,
         count: cut.records,

@@ -21,6 +21,7 @@ mod errors;
 mod fetch;
 mod fetch_session;
 mod fetch_size;
+mod fetch_turns;
 mod frames;
 mod groups;
 mod lineup;

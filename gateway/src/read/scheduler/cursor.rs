@@ -71,6 +71,17 @@ impl Ready {
     }
 }
 
+/// The entry that holds `start`, and those that begin within `bytes_max` after it. A chunk of small batches has thousands.
+fn prefix(entries: &[CachedEntry], start: Offset, bytes_max: usize) -> &[CachedEntry] {
+    let entries = &entries[entries.partition_point(|entry| entry.end_offset <= start)..];
+    let mut bytes = 0;
+    let is_beyond = |entry: &CachedEntry| {
+        bytes += entry.batches.len();
+        bytes >= bytes_max
+    };
+    entries.iter().skip(1).position(is_beyond).map_or(entries, |last| &entries[..last + 2])
+}
+
 impl Cursor {
     pub fn new(handle: Arc<Handle>, news: News, committed: bool, offset: Offset) -> Self {
         Self {
@@ -117,13 +128,13 @@ impl Cursor {
         }
     }
 
-    /// What lies at `from`. None: a load is needed or running.
-    pub fn ready(&mut self) -> Option<Ready> {
+    /// What lies at `from`: at least `bytes_max`, if the chunk has that much. None: a load is needed or running.
+    pub fn ready(&mut self, bytes_max: usize) -> Option<Ready> {
         while let Some((chunk, _)) = self.chunks.front() {
             let mut start = self.from.max(chunk.start);
             let entries = &chunk.entries[chunk.entries.partition_point(|entry| entry.end_offset <= start)..];
             if skip_gap(entries, &mut start) && start < chunk.end {
-                let (entries, aborted) = (entries.to_vec(), Some(chunk.aborted.clone()));
+                let (entries, aborted) = (prefix(entries, start, bytes_max).to_vec(), Some(chunk.aborted.clone()));
                 return Some(Ready { start, end: chunk.end, entries, aborted, source: chunk.source });
             }
             self.chunks.pop_front();

@@ -45,7 +45,7 @@ impl Replays {
         self.connection.cursors.lock().open.is_empty()
     }
 
-    /// What is in memory at `offset`, which lies below the end that the consumer may read. The tail cache gives about `bytes_max`.
+    /// What is in memory at `offset`, which lies below the end that the consumer may read; about `bytes_max` of it.
     /// None: the records have to be loaded.
     pub fn lookup(
         &mut self,
@@ -61,7 +61,7 @@ impl Replays {
             // The request names the partition twice. Two offsets would cancel each other's loads.
             Some(cursor) if cursor.requested == pass && cursor.from != offset => return Ok(None),
             Some(cursor) => match cursor.seek(handle, news, committed, offset) {
-                true => found = cursor.ready(),
+                true => found = cursor.ready(bytes_max),
                 false => drop(open.remove(&id)),
             },
             None => {}
