@@ -65,9 +65,9 @@ pub struct KafkaConfig {
     pub idle_timeout: Interval,
     /// Maximum record bytes in one fetch response, whatever the client requests (Kafka's `fetch.max.bytes`).
     pub fetch_bytes_max: ByteCount,
-    /// Approximate size of fetch responses to a consumer that is catching up. Its partitions share it equally, and each gets at least
-    /// 32 KiB or one batch. Below a round-trip time of 1 ms, responses are smaller, down to 1 MiB. Raise it for consumers with a
-    /// round-trip time of more than about 50 ms.
+    /// Approximate size of fetch responses to a consumer that is catching up. Its partitions share it equally, with at least 32 KiB or
+    /// one batch each, or take turns if they are in the tail cache. Below a round-trip time of 1 ms, responses are smaller, down to 1 MiB.
+    /// Raise it for consumers with a round-trip time of more than about 50 ms.
     pub fetch_bytes_target: ByteCount,
     /// Maximum record bytes in all unsent fetch responses. Near the limit, responses shrink, down to one batch.
     pub fetch_total: ByteCount,

@@ -158,7 +158,7 @@ async fn many_lagging_partitions_take_turns_and_a_live_one_is_in_every_response(
     kafka.create("t", 4, &[]).await;
     kafka.create("filler", 1, &[]).await;
     for _ in 0..8 {
-        produce(&mut kafka, "t", 0..3, 200 << 10).await;
+        produce(&mut kafka, "t", 0..3, 400 << 10).await;
     }
     let (mut positions, mut responses) = (vec![(0, 0), (1, 0), (2, 0), (3, 0)], Vec::new());
     for _ in 0..5 {
@@ -173,7 +173,7 @@ async fn many_lagging_partitions_take_turns_and_a_live_one_is_in_every_response(
     assert_eq!(positions, [(0, 5), (1, 3), (2, 3), (3, 5)]);
 
     // The cache drops the oldest records, among them those of the partition whose turn is next. Another is served instead.
-    for _ in 0..18 {
+    for _ in 0..15 {
         produce(&mut kafka, "filler", 0..1, 768 << 10).await;
     }
     world.bookies[&1].hold_reads(true);

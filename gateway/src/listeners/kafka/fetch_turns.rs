@@ -9,10 +9,10 @@ use std::ops::Range;
 
 use esker_types::{Offset, PartitionId};
 
-/// The bytes that a partition gets in its turn.
-pub const TURN_BYTES: usize = 512 << 10;
+/// The bytes that a partition gets in its turn: the default of `max.partition.fetch.bytes`.
+pub const TURN_BYTES: usize = 1 << 20;
 /// The smallest response, in bytes for each requested partition. Partitions that wait are listed and checked too.
-const BYTES_PER_POSITION: usize = 16 << 10;
+const BYTES_PER_POSITION: usize = 8 << 10;
 
 /// What a response left of a partition's records.
 #[derive(Clone, Copy)]
@@ -164,7 +164,7 @@ mod tests {
         assert_eq!(read(&lagging(20, TARGET / 10), &ids[..20], 1, usize::MAX).len(), 11);
         assert_eq!(read(&lagging(20, usize::MAX), &ids[..20], 1, TARGET / 8).len(), 8);
         assert_eq!(read(&lagging(20, TARGET / 20), &ids[..20], 1, usize::MAX).len(), 20);
-        assert_eq!(read(&lagging(3_200, usize::MAX), &ids, 1, usize::MAX).len(), 100);
+        assert_eq!(read(&lagging(3_200, usize::MAX), &ids, 1, usize::MAX).len(), 25);
     }
 
     #[test]
