@@ -1,7 +1,7 @@
 //! Round-robin over the partitions of a consumer that lags on many of them.
 //!
 //! Each partition in a response has a fixed cost, in the gateway and in the client. If an equal share of the response would be small,
-//! a few partitions get a large share instead, and the others wait for a later response. A partition that is up to date never waits.
+//! a few partitions get a large share instead, and the others wait for a later response. A partition that is up to date needs no turn.
 //! The gateway keeps the order, because not every client rotates the partitions in its requests.
 
 use std::collections::HashMap;

@@ -205,3 +205,20 @@ impl Cursor {
         self.state = State::Loading(Load::start(job, reserved, held, connection.loaded.clone()));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::read::gap_before;
+
+    #[test]
+    fn a_prefix_begins_at_the_offset_and_covers_the_limit() {
+        let entries: Vec<_> = (1..=10).map(gap_before).collect();
+        let size = entries[0].batches.len();
+        assert_eq!(prefix(&entries, 2, 3 * size), &entries[2..6]);
+        assert_eq!(prefix(&entries, 2, 3 * size + 1), &entries[2..7]);
+        assert_eq!(prefix(&entries, 2, 0), &entries[2..4]);
+        assert_eq!(prefix(&entries, 2, usize::MAX), &entries[2..]);
+        assert_eq!(prefix(&entries, 9, 0), &entries[9..]);
+    }
+}
