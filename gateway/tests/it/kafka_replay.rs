@@ -65,6 +65,15 @@ fn served(response: &fetch::Response) -> Vec<i32> {
     partitions.iter().filter(|it| !it.records.is_empty()).map(|it| it.partition_index).collect()
 }
 
+/// Fetches once from `t` and moves the positions past the records. Returns the partitions that had some.
+async fn advance(kafka: &mut Kafka, positions: &mut [(i32, i64)], partition_max_bytes: i32) -> Vec<i32> {
+    let response = kafka.fetch(11, fetch_of("t", positions, partition_max_bytes)).await;
+    for (partition, (_, position)) in response.responses[0].partitions.iter().zip(positions) {
+        *position += split(partition.records.0.concat().into(), true).count() as i64;
+    }
+    served(&response)
+}
+
 /// Reads offsets [0, `end`) of each partition, and checks that each comes once and in order. Returns the bytes.
 async fn replay(kafka: &mut Kafka, topic: &str, partitions: i32, end: i64, partition_max_bytes: i32) -> u64 {
     let (mut positions, mut bytes): (Vec<_>, _) = ((0..partitions).map(|index| (index, 0)).collect(), 0);
@@ -163,11 +172,7 @@ async fn many_lagging_partitions_take_turns_and_a_live_one_is_in_every_response(
     let (mut positions, mut responses) = (vec![(0, 0), (1, 0), (2, 0), (3, 0)], Vec::new());
     for _ in 0..5 {
         produce(&mut kafka, "t", 3..4, RECORD).await;
-        let response = kafka.fetch(11, fetch_of("t", &positions, 1 << 20)).await;
-        for (partition, (_, position)) in response.responses[0].partitions.iter().zip(&mut positions) {
-            *position += split(partition.records.0.concat().into(), true).count() as i64;
-        }
-        responses.push(served(&response));
+        responses.push(advance(&mut kafka, &mut positions, 1 << 20).await);
     }
     assert_eq!(responses, [vec![0, 1, 2, 3], vec![0, 3], vec![1, 3], vec![2, 3], vec![0, 3]]);
     assert_eq!(positions, [(0, 5), (1, 3), (2, 3), (3, 5)]);
@@ -179,6 +184,27 @@ async fn many_lagging_partitions_take_turns_and_a_live_one_is_in_every_response(
     world.bookies[&1].hold_reads(true);
     let request = fetch::Request { max_wait_ms: PATIENT_MS, ..fetch_of("t", &positions, 1 << 20) };
     assert_eq!(served(&kafka.fetch(11, request).await), [0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_above_the_clients_limit_does_not_stop_the_turns_of_other_partitions() {
+    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
+    let change = |config: &mut Config| {
+        (config.tail_cache, config.kafka.fetch_bytes_target) = (ByteCount::mib(16), ByteCount::kib(300));
+    };
+    let mut kafka = start(&mut world, change).await;
+    kafka.create("t", 3, &[]).await;
+    produce(&mut kafka, "t", 1..3, 400 << 10).await;
+    produce(&mut kafka, "t", 1..2, 600 << 10).await;
+    produce(&mut kafka, "t", 2..3, 400 << 10).await;
+    let (mut positions, mut responses) = ([(0, 0), (1, 0), (2, 0)], Vec::new());
+    // Only the first batch of a response may exceed the limit, and the live partition 0 has that place.
+    for _ in 0..3 {
+        produce(&mut kafka, "t", 0..1, RECORD).await;
+        responses.push(advance(&mut kafka, &mut positions, 500 << 10).await);
+    }
+    assert_eq!(responses, [vec![0, 1, 2], vec![0], vec![0, 2]]);
+    assert_eq!(advance(&mut kafka, &mut positions, 500 << 10).await, [1]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -105,7 +105,7 @@ struct Taken {
     tier: Tier,
     /// The offset after the records, if they come from the read scheduler.
     replayed_to: Option<Offset>,
-    /// Set if the tail cache has more records.
+    /// Set if the partition is in the rotation of [`Turns`].
     outcome: Option<Outcome>,
     /// Transactions that were taken back there.
     aborted: Vec<Aborted>,
@@ -207,9 +207,8 @@ async fn gather(
                 room.shrink(budget.taken);
             }
             fetcher.backlogged = budget.backlogged;
-            fetcher
-                .turns
-                .on_response(asked.iter().zip(&taken).filter_map(|(asked, taken)| asked.partition.zip(taken.outcome)));
+            let outcomes = asked.iter().zip(&taken).filter_map(|(asked, taken)| asked.partition.zip(taken.outcome));
+            fetcher.turns.on_response(outcomes);
             fetcher.size.on_response(Instant::now(), budget.taken);
             let replayed = asked.iter().zip(&taken).filter_map(|(asked, taken)| asked.partition.zip(taken.replayed_to));
             replayed.for_each(|(partition, offset)| fetcher.replays.advance(partition, offset));
@@ -468,10 +467,9 @@ async fn read(
     if is_replay {
         budget.replay_left = budget.replay_left.saturating_sub(cut.len);
     }
-    let outcome = (!is_replay && cut.next < end).then(|| match cut.len {
-        0 => Outcome::Waits,
-        len => Outcome::Lags(Backlog::after(start..cut.next, len, end)),
-    });
+    // A partition whose batch does not fit leaves the rotation, so that it blocks no other. Each later fetch tries it again.
+    let lags = !is_replay && cut.len > 0 && cut.next < end;
+    let outcome = lags.then(|| Outcome::Lags(Backlog::after(start..cut.next, cut.len, end)));
     Ok(Taken {
         outcome,
         records: Records(cut.parts),

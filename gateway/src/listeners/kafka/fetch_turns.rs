@@ -51,9 +51,9 @@ pub enum Turn {
 /// What a response did for a partition that still has records in the tail cache.
 #[derive(Clone, Copy)]
 pub enum Outcome {
-    /// It gave no records, and keeps its place.
+    /// It was not its turn, and it keeps its place.
     Waits,
-    /// It gave some, and moves to the end.
+    /// It gave records, and moves to the end.
     Lags(Backlog),
 }
 
@@ -136,18 +136,18 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_served_in_rotation_and_one_that_got_nothing_keeps_its_turn() {
+    fn partitions_are_served_in_rotation() {
         let (mut turns, all) = (lagging(5, usize::MAX), [0, 1, 2, 3, 4]);
-        let mut fetch = |gets_nothing: Option<u64>| {
+        let fetch = |_| {
             let read = read(&turns, &all, 1, usize::MAX);
-            let outcome = |id| match read.contains(&id) && gets_nothing != Some(id) {
+            let outcome = |id| match read.contains(&id) {
                 true => Outcome::Lags(Backlog { next: 1, bytes: usize::MAX }),
                 false => Outcome::Waits,
             };
             turns.on_response(all.into_iter().map(|id| (PartitionId(id), outcome(id))));
             read
         };
-        assert_eq!([None, Some(2), None, None].map(&mut fetch), [[0, 1], [2, 3], [2, 4], [0, 1]]);
+        assert_eq!([(); 4].map(fetch), [[0, 1], [2, 3], [0, 4], [1, 2]]);
     }
 
     #[test]
