@@ -29,6 +29,16 @@ async fn start(world: &mut World, change: impl FnOnce(&mut Config)) -> Kafka {
     Kafka::connect(world, GATEWAY).await
 }
 
+/// One bookie, and a gateway whose responses have a target size of 300 KiB.
+async fn with_small_responses(tail_cache: ByteCount) -> (World, Kafka) {
+    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
+    let change = |config: &mut Config| {
+        (config.tail_cache, config.kafka.fetch_bytes_target) = (tail_cache, ByteCount::kib(300));
+    };
+    let kafka = start(&mut world, change).await;
+    (world, kafka)
+}
+
 /// One batch of one incompressible record for each partition. Retries while a leader recovers.
 async fn produce(kafka: &mut Kafka, topic: &str, partitions: Range<i32>, bytes: usize) {
     let mut builder = BatchBuilder::new(Compression::None, 1_024);
@@ -137,11 +147,7 @@ async fn a_replay_does_not_crowd_a_live_partition_out_of_the_response() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_partitions_of_a_lagging_consumer_share_a_response_and_each_gets_a_batch() {
-    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
-    let change = |config: &mut Config| {
-        (config.tail_cache, config.kafka.fetch_bytes_target) = (ByteCount::mib(16), ByteCount::kib(300));
-    };
-    let mut kafka = start(&mut world, change).await;
+    let (_world, mut kafka) = with_small_responses(ByteCount::mib(16)).await;
     kafka.create("t", 3, &[]).await;
     for _ in 0..4 {
         produce(&mut kafka, "t", 0..2, 40 << 10).await;
@@ -159,11 +165,7 @@ async fn the_partitions_of_a_lagging_consumer_share_a_response_and_each_gets_a_b
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_lagging_partitions_take_turns_and_a_live_one_is_in_every_response() {
-    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
-    let change = |config: &mut Config| {
-        (config.tail_cache, config.kafka.fetch_bytes_target) = (ByteCount::mib(16), ByteCount::kib(300));
-    };
-    let mut kafka = start(&mut world, change).await;
+    let (world, mut kafka) = with_small_responses(ByteCount::mib(16)).await;
     kafka.create("t", 4, &[]).await;
     kafka.create("filler", 1, &[]).await;
     for _ in 0..8 {
@@ -188,11 +190,7 @@ async fn many_lagging_partitions_take_turns_and_a_live_one_is_in_every_response(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_above_the_clients_limit_does_not_stop_the_turns_of_other_partitions() {
-    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
-    let change = |config: &mut Config| {
-        (config.tail_cache, config.kafka.fetch_bytes_target) = (ByteCount::mib(16), ByteCount::kib(300));
-    };
-    let mut kafka = start(&mut world, change).await;
+    let (_world, mut kafka) = with_small_responses(ByteCount::mib(16)).await;
     kafka.create("t", 3, &[]).await;
     produce(&mut kafka, "t", 1..3, 400 << 10).await;
     produce(&mut kafka, "t", 1..2, 600 << 10).await;
@@ -209,11 +207,7 @@ async fn a_batch_above_the_clients_limit_does_not_stop_the_turns_of_other_partit
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_that_are_loading_take_no_share_of_the_response() {
-    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
-    let change = |config: &mut Config| {
-        (config.tail_cache, config.kafka.fetch_bytes_target) = (ByteCount::kib(512), ByteCount::kib(300));
-    };
-    let mut kafka = start(&mut world, change).await;
+    let (world, mut kafka) = with_small_responses(ByteCount::kib(512)).await;
     kafka.create("t", 9, &[]).await;
     kafka.create("filler", 1, &[]).await;
     produce(&mut kafka, "t", 0..8, RECORD).await;
