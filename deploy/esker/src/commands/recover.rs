@@ -2,6 +2,7 @@
 
 mod adopt;
 mod point;
+mod preflight;
 mod target;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -35,26 +36,30 @@ pub async fn run(args: Recover) -> Result<()> {
     eprintln!("reading {}", store.location().describe());
     let mut options = Options { backup, incarnation, quorum: args.quorum_of_topics };
     let source = Source::open(&args, &store).await?;
-    if args.dry_run {
-        return print(&plan(&args, &source, &store, &options).await?, args.output.json);
-    }
-    if args.read_only {
+    if args.read_only && !args.dry_run {
         return read_only(&args, &store, &source, &target, &options).await;
     }
     let base = seen(source.base(&store, &options).await)?;
-    consent(&args, &base, &store.lives_between(base.cluster.incarnation, incarnation).await?)?;
-    let ready = target.ready().await?;
+    if !args.read_only {
+        let without_backup = store.lives_between(base.cluster.incarnation, incarnation).await?;
+        preflight::require(&args, consent(&args, &source, &base, &without_backup))?;
+    }
+    let ready = preflight::target(&args, &target).await?;
     refuse_if_running(&args, &store, &base).await?;
+    let preview = plan(&args, &source, &store, &options, false).await?;
+    preflight::announce(&args, (!args.read_only).then_some(incarnation), &[]);
+    let Some(ready) = ready else { return print(&preview, args.output.json) };
+    drop(preview);
     options.incarnation = claim(&store, base.cluster.id, incarnation).await?;
-    let plan = plan(&args, &source, &store, &options).await?;
+    let plan = plan(&args, &source, &store, &options, true).await?;
     ready.put(&plan.state).await?;
     print(&plan, args.output.json)?;
     eprintln!("{}", ready.next_step(&args.from));
     Ok(())
 }
 
-async fn plan(args: &Recover, source: &Source<'_>, store: &Store, options: &Options) -> Result<Plan> {
-    let mut plan = seen(source.plan(store, options).await)?;
+async fn plan(args: &Recover, source: &Source<'_>, store: &Store, options: &Options, is_claimed: bool) -> Result<Plan> {
+    let mut plan = seen(source.plan(store, options, is_claimed).await)?;
     let notes = accept_losses(args, &plan, &plan.state)?;
     plan.notes.extend(notes);
     Ok(plan)
@@ -63,12 +68,13 @@ async fn plan(args: &Recover, source: &Source<'_>, store: &Store, options: &Opti
 /// R81: offsets that a verified object holds are given up only with `--accept-loss`. Returns notes for the report.
 fn accept_losses(args: &Recover, plan: &Plan, state: &State) -> Result<Vec<String>> {
     let losses = plan.avoidable_losses(state);
-    if let Some(first) = losses.first().filter(|_| !(args.accept_loss || args.dry_run || args.read_only)) {
-        bail!(
+    if let Some(first) = losses.first().filter(|_| !(args.accept_loss || args.read_only)) {
+        let error = anyhow!(
             "nothing was restored, because records in intact objects would be declared lost ({first}; {} in all): list \
              them with --dry-run, then choose another --backup, omit --consistent, or add --accept-loss",
             losses.len()
         );
+        preflight::require(args, Err(error))?;
     }
     let note = |loss| format!("{loss}, but conflicts with other segments and is left out (--accept-loss)");
     Ok(losses.iter().map(note).collect())
@@ -93,7 +99,7 @@ async fn read_only(
     options: &Options,
 ) -> Result<()> {
     let ready = target.ready().await?;
-    let mut plan = plan(args, source, store, options).await?;
+    let mut plan = plan(args, source, store, options, false).await?;
     // A named backup is wanted as it is, for example for records that the original has deleted since.
     let follows = options.backup.is_none().then_some(plan.backup.incarnation);
     plan.state = plan.state.into_read_only(follows);
@@ -123,7 +129,8 @@ async fn without_abandoned(store: &Store, backup: Option<BackupName>) -> Result<
 
 /// R59: a restore must not take the bucket from a running cluster.
 async fn refuse_if_running(args: &Recover, store: &Store, base: &Base) -> Result<()> {
-    if args.take_over {
+    // The probe is a write.
+    if args.take_over || args.dry_run {
         return Ok(());
     }
     eprintln!("checking for {} that the original cluster is not running", args.probe_timeout);
@@ -161,12 +168,13 @@ fn seen<T>(read: Result<T, esker_cache::Error>) -> Result<T> {
 }
 
 /// What can't be had back is given up by name only.
-fn consent(args: &Recover, base: &Base, lives_without_backup: &[u8]) -> Result<()> {
+fn consent(args: &Recover, source: &Source<'_>, base: &Base, lives_without_backup: &[u8]) -> Result<()> {
     if let (Some(life), None, None) = (lives_without_backup.last(), &args.backup, &args.from_point.point) {
+        let flag =
+            source.cut().map_or_else(|| format!("--backup {}", base.backup), |point| format!("--point {}", point.name));
         bail!(
             "incarnation {life} of this cluster left objects but no readable metadata backup: its records in the \
-             bucket can be restored, but not its changes to topics and configs; to accept that, pass --backup {}",
-            base.backup
+             bucket can be restored, but not its changes to topics and configs; to accept that, pass {flag}"
         );
     }
     let bookies = base.bookies();

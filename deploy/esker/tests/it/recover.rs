@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use esker_bench::cluster::{Cluster, Signal, Spec};
 use esker_bench::wait::{until, until_ok};
+use esker_metadata_client::admin::{self, AdminAsk, InitCluster};
 use esker_s3stub::{Fault, Rule, Stub};
 use serde_json::Value;
 
@@ -307,17 +308,28 @@ async fn a_recovery_takes_its_place_before_it_looks() {
     refused_last(&run(&args), "in use by another process");
     assert!(claims() == 1 && folder.path().join("metadata").is_dir());
     drop(lock);
-    // Nothing of a partition is looked at before the claim.
+    stub.fail(Rule::new("GET", "prefix=p%2F0", usize::MAX, Fault::Status(403, "AccessDenied")));
+    refused_last(&run(&args), "nothing was restored");
+    assert_eq!(claims(), 1, "a plan that fails claims nothing");
+    stub.heal();
+    let preview = String::from_utf8(run(&["--from", &url, "--data", &data, "--dry-run"]).stderr).expect("text");
+    for line in ["would fail: records that are only on the bookies", "claim the bucket for incarnation 1", &data] {
+        assert!(preview.contains(line), "{preview}");
+    }
+    // What an interrupted restore leaves.
+    std::fs::create_dir_all(folder.path().join("metadata.restoring/log")).expect("created");
+    // The partitions are listed again after the claim.
     let looks = || stub.fail(Rule::new("GET", "prefix=p%2F0", usize::MAX, Fault::Delay(Duration::ZERO)));
     stub.fail(Rule::new("PUT", "p/claims/1", 1, Fault::Status(403, "AccessDenied")));
     looks();
     let met = stub.faults();
     refused_last(&run(&args), "no permission");
-    assert_eq!(stub.faults() - met, 1, "the claim alone");
+    let (planned, met) = (stub.faults() - met - 1, stub.faults());
     let output = run(&args);
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success() && said.contains("declared lost: the records"), "{said}");
-    assert!(stub.faults() - met > 1 && claims() == 2, "then the partitions are");
+    assert!(planned > 0 && stub.faults() - met > planned && claims() == 2);
+    assert!(!folder.path().join("metadata.restoring").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -352,6 +364,19 @@ async fn a_cluster_comes_back_into_blank_nodes() {
             std::fs::remove_dir_all(&role.data).expect("deleted");
         }
     }
+    // A restore was interrupted after it had formed the quorum.
+    cluster.respawn("metadata-1").await.expect("started");
+    let pool =
+        esker_net::Pool::new(cluster.network(esker_types::Role::Admin, "interrupted").await.expect("certificates"));
+    let init = AdminAsk::Init(InitCluster { voters: vec![metadata.clone()], restore: true, ..InitCluster::default() });
+    let (address, patience) = (metadata.parse().expect("an address"), Duration::from_secs(60));
+    let formed = async {
+        while admin::ask(&pool, &address, init.clone(), patience).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(patience, formed).await.expect("the node responds");
+    cluster.signal("metadata-1", Signal::Kill).await.expect("killed");
     let recovering = tokio::task::spawn_blocking({
         let into = into.map(str::to_owned);
         move || recover(&into.each_ref().map(String::as_str))

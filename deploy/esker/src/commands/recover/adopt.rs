@@ -6,6 +6,7 @@
 mod bookies;
 mod report;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -15,13 +16,15 @@ use esker_cache::{Kind, Store};
 use esker_cache_core::backup::BackupName;
 use esker_gateway_core::adopt::{Adopted, Adoption, Survey};
 use esker_metadata_core::{BookieState, Bump, Change, State};
-use esker_types::{AllRules, PartitionId, WallMs};
+use esker_types::{AllRules, BookieId, PartitionId, WallMs};
 
 use self::bookies::Bookies;
 use self::report::Report;
 use super::point::Source;
 use super::target::Target;
-use super::{above, accept_losses, claim, next_incarnation, open, refuse_if_running, seen, without_abandoned};
+use super::{
+    above, accept_losses, claim, next_incarnation, open, preflight, refuse_if_running, seen, without_abandoned,
+};
 use crate::args::Recover;
 
 /// The value of `--from` for a cluster without a bucket.
@@ -67,54 +70,83 @@ pub async fn run(args: &Recover) -> Result<bool> {
     let lost_unknown = bookies.check(args, &base.state)?;
     let identities = Survey::new(&base.state, bookies.identities(), lost_unknown.clone());
     let mut incarnation = above(identities.incarnation_seen::<AllRules>(&base.state))?.max(unclaimed);
-    let ready = if args.dry_run { None } else { Some(target.ready().await?) };
-    if !args.dry_run {
+    let ready = preflight::target(args, &target).await?;
+    if let Some(store) = &store {
+        refuse_if_running(args, store, &base).await?;
+    }
+    let inputs =
+        Inputs { args, bucket: store.as_ref().zip(point.as_ref()), backup, survivor: survivor.as_ref(), lost_unknown };
+    let mut rebuilt = inputs.rebuild(&bookies, incarnation).await?;
+    let names: Vec<String> = bookies.identities().into_iter().map(|bookie| bookie.name).collect();
+    preflight::announce(args, store.as_ref().map(|_| incarnation), &names);
+    if let Some(ready) = &ready {
         if let Some(store) = &store {
-            refuse_if_running(args, store, &base).await?;
             incarnation = claim(store, base.cluster.id, incarnation).await?;
         }
         eprintln!("fencing the bookies for incarnation {incarnation}");
         bookies.fence(incarnation).await?;
+        // Only a backup that is the newest after the claim is certain to have all its objects (R29).
+        rebuilt = inputs.rebuild(&bookies, incarnation).await?;
+        ready.put(&rebuilt.state).await?;
     }
-
-    // Only a backup that is the newest after the claim is certain to have all its objects (R29).
-    let mut base = source(store.as_ref(), backup, survivor.as_ref()).await?;
-    let survey = Survey::new(&base.state, bookies.inventories().await?, lost_unknown);
-    base.state = survey.with_unknown_partitions::<AllRules>(&base.state);
-    let options = Options { backup, incarnation, quorum: args.quorum_of_topics };
-    let mut plan = match store.as_ref().zip(point.as_ref()) {
-        Some((store, point)) => Some(plan(store, point, &base, &options).await?),
-        None => None,
-    };
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the system clock is before 1970")?;
-    let adoption = Adoption {
-        source: &base.state,
-        bucket: plan.as_ref().map(|plan| &plan.state),
-        survey: &survey,
-        bump: Bump { from: base.cluster.incarnation, incarnation },
-        now: WallMs(i64::try_from(now.as_millis())?),
-    };
-    let partitions = tokio::task::block_in_place(|| reconcile(&adoption, &bookies))?;
-    if let Some(id) = partitions.iter().flat_map(|partition| &partition.report.unknown_bookies).next() {
-        bail!(
-            "segments have replicas on bookie {id}, which was added after the source was written: run this again with its \
-             address in --bookies, or with `--lost-bookies {id}` if it is permanently lost"
-        );
-    }
-    let state = adoption.state(&partitions);
-    if let Some(plan) = &mut plan {
-        let notes = accept_losses(args, plan, &state)?;
-        plan.notes.extend(notes);
-    }
-    if let Some(ready) = &ready {
-        ready.put(&state).await?;
-    }
-    Report { base: &base, plan: plan.as_ref(), survey: &survey, state: &state, partitions: &partitions }
-        .print(args.output.json);
+    let Rebuilt { base, plan, survey, state, partitions } = &rebuilt;
+    Report { base, plan: plan.as_ref(), survey, state, partitions }.print(args.output.json);
     if ready.is_some() {
         eprintln!("now restart every bookie with its data directory, and then every gateway");
     }
     Ok(true)
+}
+
+struct Inputs<'a> {
+    args: &'a Recover,
+    bucket: Option<(&'a Store, &'a Source<'a>)>,
+    backup: Option<BackupName>,
+    survivor: Option<&'a State>,
+    lost_unknown: BTreeSet<BookieId>,
+}
+
+struct Rebuilt {
+    base: Base,
+    plan: Option<Plan>,
+    survey: Survey,
+    state: State,
+    partitions: Vec<Adopted>,
+}
+
+impl Inputs<'_> {
+    /// Only reads. Before the claim and the fence, the result is a preview.
+    async fn rebuild(&self, bookies: &Bookies, incarnation: u8) -> Result<Rebuilt> {
+        let Self { args, bucket, backup, survivor, .. } = *self;
+        let mut base = source(bucket.map(|(store, _)| store), backup, survivor).await?;
+        let survey = Survey::new(&base.state, bookies.inventories().await?, self.lost_unknown.clone());
+        base.state = survey.with_unknown_partitions::<AllRules>(&base.state);
+        let options = Options { backup, incarnation, quorum: args.quorum_of_topics };
+        let mut plan = match bucket {
+            Some((store, point)) => Some(plan(store, point, &base, &options).await?),
+            None => None,
+        };
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the system clock is before 1970")?;
+        let adoption = Adoption {
+            source: &base.state,
+            bucket: plan.as_ref().map(|plan| &plan.state),
+            survey: &survey,
+            bump: Bump { from: base.cluster.incarnation, incarnation },
+            now: WallMs(i64::try_from(now.as_millis())?),
+        };
+        let partitions = tokio::task::block_in_place(|| reconcile(&adoption, bookies))?;
+        if let Some(id) = partitions.iter().flat_map(|partition| &partition.report.unknown_bookies).next() {
+            bail!(
+                "segments have replicas on bookie {id}, which was added after the source was written: run this again with its \
+             address in --bookies, or with `--lost-bookies {id}` if it is permanently lost"
+            );
+        }
+        let state = adoption.state(&partitions);
+        if let Some(plan) = &mut plan {
+            let notes = accept_losses(args, plan, &state)?;
+            plan.notes.extend(notes);
+        }
+        Ok(Rebuilt { base, plan, survey, state, partitions })
+    }
 }
 
 /// The newer of the survivor's state and the bucket's backup. In the name of the former, the node is 0.

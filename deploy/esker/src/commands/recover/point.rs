@@ -70,10 +70,11 @@ impl<'a> Source<'a> {
         }
     }
 
-    pub async fn plan(&self, store: &Store, options: &Options) -> Result<Plan, Error> {
+    /// Writes to the bucket only if it `is_claimed`.
+    pub async fn plan(&self, store: &Store, options: &Options, is_claimed: bool) -> Result<Plan, Error> {
         let mut plan = match self.cut() {
             Some(point) => {
-                let mut plan = store.plan_consistent(options, point, self.args.dry_run).await?;
+                let mut plan = store.plan_consistent(options, point, !is_claimed).await?;
                 plan.notes.extend(self.notes.iter().cloned());
                 plan.notes.push(format!("restored from recovery point {}", point.name));
                 if !plan.extent.consistent {
@@ -127,7 +128,7 @@ impl<'a> Source<'a> {
         plan.state = State::from_rows(plan.state.revision(), plan.state.wall(), plan.state.rows().chain(rows));
     }
 
-    fn cut(&self) -> Option<&RecoveryPoint> {
+    pub fn cut(&self) -> Option<&RecoveryPoint> {
         self.point.as_ref().filter(|_| self.args.from_point.consistent)
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use esker_metadata::Server;
-use esker_metadata_client::admin::{AdminAsk, AdminReply, Identify, InitCluster, QUORUM_SIZES};
+use esker_metadata_client::admin::{AdminAsk, AdminReply, Identify, InitCluster, ListMembers, QUORUM_SIZES};
 use esker_metadata_client::{MetadataStore, ProposeError};
 use esker_metadata_core::{Answer, ClusterQuery, Query, State, restore_commands};
 use esker_net::{Hub, Identity, NetConfig, Network, Pool};
@@ -25,6 +25,7 @@ use crate::roles::{self, METADATA_LINK};
 /// Longest time for one piece of the state: a quorum that was made a moment ago has no leader yet.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
+const STAGING: &str = "metadata.restoring";
 
 /// What the command line names.
 pub enum Target<'a> {
@@ -88,12 +89,16 @@ impl Ready<'_> {
     pub async fn put(&self, state: &State) -> Result<()> {
         match self {
             Self::Folder { data, .. } => {
-                let made = put_in_folder(data, state).await;
-                if made.is_err() {
-                    // It was empty under our lock: all that is there is what we wrote.
-                    let _ = std::fs::remove_dir_all(data.join("metadata"));
+                // An interrupted restore leaves nothing that a broker would start from, or that blocks the next restore.
+                let staging = data.join(STAGING);
+                if staging.exists() {
+                    std::fs::remove_dir_all(&staging)
+                        .with_context(|| format!("cannot remove {}", staging.display()))?;
                 }
-                made
+                put_in_folder(&staging, state).await?;
+                let renamed =
+                    std::fs::rename(&staging, data.join("metadata")).and_then(|()| File::open(data)?.sync_all());
+                renamed.with_context(|| format!("cannot rename {} to metadata", staging.display()))
             }
             Self::Voters { links, voters } => put(links.network(), voters, state).await,
         }
@@ -125,32 +130,47 @@ fn vacant(data: &Path) -> Result<()> {
     }
 }
 
-/// Each node must answer, and belong to no quorum.
+/// Each node must answer, and belong to no quorum but the one that an interrupted restore has formed.
 async fn blank(network: &Network, voters: &[String]) -> Result<()> {
-    let mut met = BTreeSet::new();
+    let (mut met, mut joined) = (BTreeSet::new(), None);
     for voter in voters {
         let asked = quorum::ask(network, slice::from_ref(voter), AdminAsk::Identify(Identify {}), true).await;
         let AdminReply::Identity(found) = asked.with_context(|| format!("cannot query {voter}"))? else {
             bail!("unexpected response from {voter}")
         };
+        if !found.cluster.is_empty() {
+            return Err(occupied(voter));
+        }
         if !found.blank {
-            bail!("{voter} belongs to a quorum already: stop it, empty its data directory, and start it again");
+            joined = Some(voter);
         }
         if !met.insert(found.node) {
             bail!("--voters: {voter} is the same node as another of them");
         }
     }
+    let Some(voter) = joined else { return Ok(()) };
+    let listed = quorum::ask(network, slice::from_ref(voter), AdminAsk::Members(ListMembers {}), true).await?;
+    let AdminReply::Members(listed) = listed else { bail!("unexpected response from {voter}") };
+    let members: BTreeSet<u64> = listed.members.iter().map(|member| member.node).collect();
+    // A node that has just started may not have applied its log yet.
+    if members != met || born(&roles::metadata_store(network, voters)?).await?.is_some() {
+        return Err(occupied(voter));
+    }
     Ok(())
 }
 
+fn occupied(voter: &str) -> anyhow::Error {
+    anyhow!("{voter} belongs to a quorum already: stop it, empty its data directory, and start it again")
+}
+
 /// The same server as in a standalone broker, for as long as it takes.
-async fn put_in_folder(data: &Path, state: &State) -> Result<()> {
+async fn put_in_folder(directory: &Path, state: &State) -> Result<()> {
     let (hub, boot) = (Hub::new(), roles::boot_id()?);
     let network =
         |role, name: &str| Network::with_hub(Identity::new(role, name, boot), NetConfig::default(), hub.clone());
     let config = esker_metadata::Config {
         listen: METADATA_LINK.to_owned(),
-        data_dir: data.join("metadata"),
+        data_dir: directory.to_owned(),
         ..esker_metadata::Config::default()
     };
     let links = network(Role::Metadata, &config.node_name);

@@ -119,6 +119,7 @@ async fn after_an_undetected_rollback_newer_objects_are_neither_overwritten_nor_
     let output = recover(&twin, &folder, &["--give-up-bookies", "--take-over"]);
     let said = text(output.stderr);
     assert!(!output.status.success() && said.contains(key) && said.contains("--accept-loss"), "{said}");
+    assert!(!twin.path().join("claims/1").exists());
     ok(recover(&twin, &folder, &["--give-up-bookies", "--take-over", "--accept-loss"]), &["recover"]);
     assert_eq!(consume(&broker(folder, &twin).await, "t"), lines(0..10) + &lines(100..105));
 

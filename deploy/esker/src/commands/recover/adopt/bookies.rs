@@ -19,6 +19,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::args::Recover;
+use crate::commands::recover::preflight;
 use crate::commands::{parse, quorum};
 
 /// A restarted bookie opens its port after it has waited 2 s for metadata.
@@ -73,11 +74,12 @@ impl Bookies {
     /// Refuses unless the quorum is lost and every bookie has responded or is declared lost. Returns the ids of the declared
     /// ones that the source does not know.
     pub fn check(&self, args: &Recover, source: &State) -> Result<BTreeSet<BookieId>> {
-        if let Some(bookie) = self.found.iter().find(|bookie| bookie.has_quorum && !args.dry_run) {
-            bail!(
+        if let Some(bookie) = self.found.iter().find(|bookie| bookie.has_quorum) {
+            let error = anyhow!(
                 "the metadata quorum is not lost: bookie {} still reaches its leader. To restore a copy, use --read-only",
                 bookie.identity.name
             );
+            preflight::require(args, Err(error))?;
         }
         if let Some((address, reason)) = self.silent.iter().find(|(address, _)| args.adopt.bookies.contains(address)) {
             bail!("--bookies {address}: {reason}");
