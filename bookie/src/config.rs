@@ -112,6 +112,8 @@ pub struct UpkeepConfig {
     pub report_interval: Interval,
     /// Interval between attempts to repair damaged or incomplete replicas from other bookies.
     pub repair_interval: Interval,
+    /// Time for which the re-replication of a segment must fail before it raises a condition.
+    pub stall_timeout: Interval,
 }
 
 impl Default for Config {
@@ -168,6 +170,7 @@ impl Default for UpkeepConfig {
             scrub_interval: Interval(Duration::from_secs(7 * 24 * 3600)),
             report_interval: Interval(Duration::from_secs(5)),
             repair_interval: Interval(Duration::from_secs(5)),
+            stall_timeout: Interval(Duration::from_secs(120)),
         }
     }
 }

@@ -28,6 +28,9 @@ groups:
             {{- else if eq $labels.code "no-spare" }}Start or replace the metadata node that is down
             {{- else if eq $labels.code "node-gone" }}Start it again
             {{- else if eq $labels.code "under-replicated" }}Start the bookies that are down, or add bookies to the zones that have none
+            {{- else if eq $labels.code "repair-stalled" }}Check the bookies that hold the segment, and the disk of the bookie that copies it
+            {{- else if eq $labels.code "offload-stalled" }}Run `esker bucket check` with the bucket's URL
+            {{- else if eq $labels.code "compaction-stalled" }}Check the bookies and the bucket, then read the gateway's log
             {{- else if eq $labels.code "disk-filling" }}Add a bookie, or shorten retention.ms of large topics
             {{- else if eq $labels.code "bucket-behind" }}Run `esker bucket check` with the bucket's URL
             {{- else if eq $labels.code "unexplained-objects" }}Run `esker bucket unexplained`

@@ -2,9 +2,9 @@ use esker_types::load::Plan;
 use esker_types::{ErrorCode, Offset, opcode::client as op};
 use esker_wire::native::{
     AlterTopic, Check, Checked, ClusterStatus, CreateTopic, CreatedTopic, DeleteRecords, DeleteTopic, DeletedRecords,
-    Done, DrainNode, Drained, ForceClose, ForceClosePlan, ForceClosed, ForgetNode, GetClusterStatus, GetMetadata,
-    GetPlan, KeyValue, ListOffsets, ListSegments, ListedOffsets, ListedSegments, LogOffsets, Metadata, MovePartition,
-    MovedPartition, PartitionName, PlanForceClose, SegmentInfo, SweepBucket, SweptBucket, TopicInfo,
+    Done, DrainNode, DrainPlan, Drained, ForceClose, ForceClosePlan, ForceClosed, ForgetNode, GetClusterStatus,
+    GetMetadata, GetPlan, KeyValue, ListOffsets, ListSegments, ListedOffsets, ListedSegments, LogOffsets, Metadata,
+    MovePartition, MovedPartition, PartitionName, PlanForceClose, SegmentInfo, SweepBucket, SweptBucket, TopicInfo,
 };
 
 use crate::call::{self, Call};
@@ -203,6 +203,12 @@ impl Admin {
     pub async fn drain_bookie(&self, name: &str, cancel: bool) -> Result<Drained, Error> {
         let request = DrainNode { name: name.to_owned(), cancel };
         self.any(Call::new("drain bookie", op::CALL_DRAIN_BOOKIE, &request)).await
+    }
+
+    /// Returns what [`Admin::drain_bookie`] would do, and changes nothing.
+    pub async fn plan_drain(&self, name: &str) -> Result<DrainPlan, Error> {
+        let request = DrainNode { name: name.to_owned(), cancel: false };
+        self.any(Call::new("plan a drain", op::CALL_PLAN_DRAIN, &request)).await
     }
 
     /// Removes a permanently lost gateway or bookie from the cluster.

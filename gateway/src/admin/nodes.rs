@@ -1,10 +1,10 @@
 //! Nodes that are to leave, and nodes that have left.
 
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{Command, DrainBookie, DrainGateway, ForgetNode, LoseBookie, NodeRef, State};
+use esker_metadata_core::{Command, DrainBookie, DrainGateway, Duty, ForgetNode, LoseBookie, NodeRef, State};
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
-use esker_wire::native::{self, Done, DrainNode, Drained, ReplaceBookie};
+use esker_wire::native::{self, Done, DrainNode, DrainPlan, Drained, ReplaceBookie};
 
 use super::Caller;
 use crate::security::auth::Resource;
@@ -32,14 +32,27 @@ pub async fn drain_bookie(caller: Caller<'_>, request: DrainNode) -> Result<Drai
     let bookie = bookie.ok_or_else(|| unknown("bookie", &request.name))?;
     let command = Command::DrainBookie(DrainBookie { bookie, draining: !request.cancel });
     let (revision, _) = caller.propose(command).await?;
-    let duty = view.read(|state| state.duty(bookie));
-    Ok(Drained {
+    Ok(drained(revision, view.read(|state| state.duty(bookie))))
+}
+
+pub async fn plan_drain(caller: Caller<'_>, request: DrainNode) -> Result<DrainPlan, ErrorInfo> {
+    caller.demand(Operation::Alter, Resource::Cluster)?;
+    let state = caller.gateway.cluster.view.read(State::clone);
+    let bookie = state.bookie_by_name(&request.name).ok_or_else(|| unknown("bookie", &request.name))?;
+    let effect = state.plan_drain(bookie.id).map_err(|reject| ErrorInfo::new(reject.code, reject.reason))?;
+    let mut plan = DrainPlan::default();
+    (plan.segments, plan.blocked_topics) = (drained(state.revision(), effect.duty), effect.blocked_topics);
+    Ok(plan)
+}
+
+fn drained(revision: u64, duty: Duty) -> Drained {
+    Drained {
         revision,
         remaining: duty.moving + duty.needed,
         remaining_bytes: duty.moving_bytes,
         stuck: duty.needed,
         thin: duty.thin,
-    })
+    }
 }
 
 /// The operator's word of R11, for one instance: the next empty disk wants it anew.

@@ -82,6 +82,8 @@ pub struct Config {
     pub session_ttl: Interval,
     /// Maximum time that a graceful shutdown spends on handing partitions to other gateways.
     pub drain_timeout: Interval,
+    /// Time for which background work, such as offload or compaction, must fail before it raises a condition.
+    pub stall_timeout: Interval,
     /// Tiered storage.
     pub objects: ObjectsConfig,
     /// Prices for `esker cluster bill`.
@@ -224,6 +226,7 @@ impl Default for Config {
             transactions: TransactionsConfig::default(),
             session_ttl: Interval::secs(2),
             drain_timeout: Interval::secs(30),
+            stall_timeout: Interval::secs(120),
             objects: ObjectsConfig::default(),
             prices: PricesConfig::default(),
         }

@@ -5,4 +5,5 @@ pub mod offload;
 pub mod points;
 pub mod purge;
 pub mod release;
+mod stalls;
 mod warnings;

@@ -51,7 +51,8 @@ impl Board {
         Self { inner: Arc::new(Inner { node: node.into(), origin: Instant::now(), observers, events, full_in }) }
     }
 
-    fn now(&self) -> Time {
+    /// Monotonic.
+    pub fn now(&self) -> Time {
         Time(u64::try_from(self.inner.origin.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
 

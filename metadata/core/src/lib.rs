@@ -15,6 +15,7 @@ mod command;
 pub mod conditions;
 mod copies;
 pub mod deletion;
+pub mod drain;
 pub mod gc;
 pub mod group_settings;
 pub mod index;

@@ -135,7 +135,7 @@ impl State {
     }
 
     /// Bookies that take copies now.
-    fn takers(&self) -> impl Iterator<Item = &BookieRecord> {
+    pub(crate) fn takers(&self) -> impl Iterator<Item = &BookieRecord> {
         self.bookies().map(|bookie| &**bookie).filter(|bookie| bookie.takes_segments() && bookie.session.is_some())
     }
 

@@ -89,6 +89,7 @@ pub mod client {
     pub const CALL_UNDELETE_RECORDS: u16 = 164;
     pub const CALL_LIST_DELETIONS: u16 = 165;
     pub const CALL_ACKNOWLEDGE_DELETIONS: u16 = 166;
+    pub const CALL_PLAN_DRAIN: u16 = 167;
     pub const CALL_RECOVERY_POINT: u16 = 169;
     pub const CALL_DECLARE_LOST: u16 = 180;
     pub const CALL_LIST_DELETED_TOPICS: u16 = 181;

@@ -1,6 +1,9 @@
 //! Takes copies of closed segments that have too few: members were away, were lost, or are to be emptied (R13).
 
+use std::collections::BTreeSet;
+
 use esker_metadata_client::ReadError;
+use esker_metadata_core::conditions::{Code, Failures};
 use esker_metadata_core::{AddCopy, Answer, Command, CopiesQuery, CopyJob, PutIntent, Query, Reject, ReplaceMember};
 use esker_net::Pool;
 use esker_types::{Epoch, ErrorCode, Member, SegmentId};
@@ -20,6 +23,7 @@ impl Upkeep {
     pub(super) async fn take_copies(&self) {
         let mut pace = Pace::new(self.config.upkeep.gc_bytes_per_second.0);
         let pool = Pool::new(self.network.clone());
+        let mut failures = Failures::default();
         while self.sleep(self.config.upkeep.repair_interval.0 * PASSES).await.is_ok() {
             let jobs = match self.cancel.run_until_cancelled(self.missing_copies()).await {
                 None => return,
@@ -30,15 +34,31 @@ impl Upkeep {
                     continue;
                 }
             };
+            let pending: BTreeSet<SegmentId> = jobs.iter().map(|job| job.segment.segment).collect();
+            failures.retain(|segment| pending.contains(segment));
+            self.report_stalls(&failures);
             for job in jobs {
                 let segment = job.segment.segment;
                 match self.cancel.run_until_cancelled(self.take_copy(job, &pool, &mut pace)).await {
                     None | Some(Err(Unrepaired::Stopping)) => return,
-                    Some(Ok(fetched)) => tracing::info!(%segment, fetched, "re-replicated a segment to this bookie"),
-                    Some(Err(error)) => tracing::debug!(%segment, %error, "re-replication failed; retrying"),
+                    Some(Ok(fetched)) => {
+                        failures.worked(&segment);
+                        tracing::info!(%segment, fetched, "re-replicated a segment to this bookie");
+                    }
+                    Some(Err(error)) => {
+                        tracing::debug!(%segment, %error, "re-replication failed; retrying");
+                        failures.failed(self.board.now(), segment, Code::RepairStalled, error);
+                    }
                 }
+                self.report_stalls(&failures);
             }
         }
+    }
+
+    fn report_stalls(&self, failures: &Failures<SegmentId>) {
+        let (timeout, node) = (self.config.upkeep.stall_timeout.0, &self.config.node_name);
+        let found = failures.findings(self.board.now(), timeout, node, |segment| format!("segment {segment}"));
+        self.board.look("re-replication", found);
     }
 
     /// What is to be copied here, the segments with the fewest copies first, then the oldest.

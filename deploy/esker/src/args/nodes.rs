@@ -25,6 +25,12 @@ pub enum BookieAdmin {
         /// Show progress, and wait until the bookie can be stopped
         #[arg(long)]
         wait: bool,
+        /// Run the checks, print what would be re-replicated, and change nothing
+        #[arg(long, conflicts_with = "undo")]
+        dry_run: bool,
+        /// Proceed even if topics stop accepting writes
+        #[arg(long, conflicts_with = "undo")]
+        force: bool,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]

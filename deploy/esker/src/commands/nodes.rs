@@ -32,12 +32,18 @@ pub async fn bookie(command: BookieAdmin) -> Result<()> {
                 zones::print_table(&head, rows, status.bookies.iter().map(|b| b.zone.as_str()));
             }
         }
-        BookieAdmin::Drain { id, undo, wait, connect, output } => {
+        BookieAdmin::Drain { id, undo, wait, dry_run, force, connect, output } => {
             let admin = connect::connect(&connect).await?.admin();
             let status = admin.cluster_status().await?;
             // By number or by name.
             let known = status.bookies.iter().find(|b| b.name == id || b.id.to_string() == id);
             let name = &known.ok_or_else(|| anyhow!("no bookie {id}; `esker bookie list` shows them"))?.name;
+            if dry_run {
+                return drain::preview(&admin, name, force, &output).await;
+            }
+            if !undo {
+                drain::plan(&admin, name, force).await?;
+            }
             let drained = admin.drain_bookie(name, undo).await?;
             match (undo, drained.remaining) {
                 _ if wait => drain::wait(&admin, name, drained, &output).await?,

@@ -1,5 +1,7 @@
 //! Bookies that are gone for good, or shall go: what is lost, what is copied, and what an operator is told.
 
+mod stalls;
+
 use std::io::Write;
 use std::process::{Output, Stdio};
 use std::time::Duration;
@@ -18,11 +20,15 @@ struct World {
 
 impl World {
     async fn start(bookies: usize) -> Self {
+        Self::with(bookies, &[]).await
+    }
+
+    async fn with(bookies: usize, more: &[&str]) -> Self {
         let folder = tempfile::tempdir().expect("temporary folder");
         // A disk that was replaced is taken as it is: what is tested is what the cluster makes of it.
         let settings =
             ["bookie.new-instance=true", "bookie.upkeep.repair-interval=50ms", "bookie.journal.file-bytes=16MiB"];
-        let settings = settings.map(str::to_owned).to_vec();
+        let settings = settings.iter().chain(more).map(ToString::to_string).collect();
         let data = folder.path().join("cluster");
         let spec = with_few_zeros(Spec { metadata: 1, bookies, gateways: 1, data, esker: ESKER.into(), settings });
         let cluster = Cluster::start(spec).await.expect("the cluster comes up");
@@ -124,5 +130,24 @@ async fn a_bookie_is_emptied_stopped_and_forgotten() {
     world.until("the stop is noted", |world| world.esker(&["node", "forget", &leaving]).status.success()).await;
     assert!(!world.esker_ok(&["bookie", "list"]).contains(&leaving));
     assert_eq!(world.esker_ok(&["consume", "t", "--from", "earliest", "--to-end"]), "one\ntwo\n");
+    world.cluster.stop_all().await.expect("stops by itself");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_that_would_block_writes_changes_nothing() {
+    let mut world = World::start(3).await;
+    world.esker_ok(&["topic", "create", "t"]);
+    let draining = || world.esker_ok(&["bookie", "list"]).matches("draining").count();
+    assert_eq!(world.json(&["bookie", "drain", "bookie-1", "--dry-run", "--json"])[0]["blocked_topics"], 0);
+    assert_eq!(draining(), 0);
+    world.esker_ok(&["bookie", "drain", "bookie-1"]);
+    for flag in ["--dry-run", "--wait", "--json"] {
+        crate::support::refused(world.esker(&["bookie", "drain", "bookie-2", flag]), 1, &["accept writes", "--force"]);
+    }
+    assert_eq!(draining(), 1);
+    world.produce("one\n");
+    world.esker_ok(&["bookie", "drain", "bookie-2", "--force"]);
+    world.esker_ok(&["bookie", "drain", "bookie-2"]);
+    assert_eq!(draining(), 2);
     world.cluster.stop_all().await.expect("stops by itself");
 }

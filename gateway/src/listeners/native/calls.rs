@@ -89,6 +89,7 @@ async fn answer(caller: Caller<'_>, client_id: &str, frame: &Frame) -> Option<Fr
         opcode::client::CALL_ABOUT_NODE => call!(about::node),
         opcode::client::CALL_DRAIN_GATEWAY => call!(nodes::drain_gateway),
         opcode::client::CALL_DRAIN_BOOKIE => call!(nodes::drain_bookie),
+        opcode::client::CALL_PLAN_DRAIN => call!(nodes::plan_drain),
         opcode::client::CALL_FORGET_NODE => call!(nodes::forget),
         opcode::client::CALL_REPLACE_BOOKIE => call!(nodes::replace_bookie),
         opcode::client::CALL_LIST_VOTERS => call!(quorum::list),

@@ -1,18 +1,23 @@
 //! Schedules the passes over partitions that are stored on bookies alone.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use esker_cache_core::clean::{History, Scope};
+use esker_metadata_core::conditions::{Code, Failures};
 use esker_metadata_core::settings::Compaction;
 use esker_metadata_core::{NoteCleaned, PartitionRecord, State};
 use esker_types::{AllRules, Epoch, PartitionId, SessionId, WallMs};
+use futures_util::FutureExt;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::driver::{Compactor, Error, Outcome};
 use super::passes::Passes;
+use crate::tiering::stalls;
 
 /// Between two looks at the partitions that are compacted here.
 const LOOK: Duration = Duration::from_secs(1);
@@ -25,6 +30,7 @@ const AGAIN_MS: i64 = 60_000;
 struct Copies {
     compactor: Arc<Compactor>,
     passes: Passes,
+    failures: Mutex<Failures<PartitionId>>,
 }
 
 /// What decides when a pass is due. A partition that waits is checked again when this changes.
@@ -39,7 +45,7 @@ struct Inputs {
 /// Compacts what bookies alone have, of partitions that this gateway owns, until `cancel`.
 pub async fn run(compactor: Arc<Compactor>, passes: Passes, cancel: CancellationToken) {
     let gateway = compactor.gateway.clone();
-    let copies = Arc::new(Copies { compactor, passes });
+    let copies = Arc::new(Copies { compactor, passes, failures: Mutex::default() });
     let mut running: JoinSet<(PartitionId, Inputs, WallMs)> = JoinSet::new();
     let (mut busy, mut rests) = (HashSet::new(), HashMap::<PartitionId, (Inputs, WallMs)>::new());
     // Partitions that are due and have not been started, so that each gets its turn.
@@ -52,16 +58,17 @@ pub async fn run(compactor: Arc<Compactor>, passes: Passes, cancel: Cancellation
             biased;
             () = cancel.cancelled() => return,
             Some(ended) = running.join_next(), if !running.is_empty() => {
-                // One that panicked stays busy: it would again.
                 if let Ok((id, inputs, until)) = ended {
                     busy.remove(&id);
                     rests.insert(id, (inputs, until));
                 }
             }
-            _ = looks.tick(), if waiting.is_empty() => {
-                let Some(session) = gateway.cluster.session() else { continue };
+            _ = looks.tick() => {
+                stalls::report(&gateway, "compaction", &copies.failures.lock());
+                let Some(session) = gateway.cluster.session().filter(|_| waiting.is_empty()) else { continue };
                 let now = gateway.cluster.ages.now().metadata;
                 let ours = gateway.cluster.view.read(|state| compacted(state, session, gateway.storage.bucket.is_some()));
+                copies.failures.lock().retain(|id| ours.contains_key(id));
                 rests.retain(|id, (inputs, until)| *until > now && ours.get(id) == Some(&*inputs));
                 let due = ours.into_iter().filter(|(id, _)| !busy.contains(id) && !rests.contains_key(id));
                 waiting.extend(due.map(|(id, inputs)| (id, inputs, session)));
@@ -101,16 +108,21 @@ fn is_ours(record: &PartitionRecord, session: SessionId) -> bool {
 impl Copies {
     /// Makes the pass that is due, if any. Gives until when there is nothing to do.
     async fn clean(&self, id: PartitionId, session: SessionId, inputs: &Inputs) -> WallMs {
-        let cleaned = self.pass(id, session, inputs.epoch).await;
+        let cleaned = AssertUnwindSafe(self.pass(id, session, inputs.epoch)).catch_unwind().await;
         self.passes.over(id);
-        match cleaned {
+        match cleaned.unwrap_or_else(|_| Err(Error::other("the pass panicked"))) {
             Ok(until) => {
+                self.failures.lock().worked(&id);
                 let check = self.after(Compactor::check_interval_ms(inputs.wants.max_lag_ms));
                 until.map_or(check, |until| until.min(check))
             }
             Err(error) => {
                 tracing::warn!(partition = %id, %error, "compaction of a partition failed; retrying within a minute");
-                self.after(AGAIN_MS)
+                let gateway = &self.compactor.gateway;
+                self.failures.lock().failed(gateway.clock.now(), id, Code::CompactionStalled, error);
+                // One failure alone must not raise the condition.
+                let half = i64::try_from(gateway.config.stall_timeout.0.as_millis() / 2).unwrap_or(AGAIN_MS);
+                self.after(half.min(AGAIN_MS))
             }
         }
     }

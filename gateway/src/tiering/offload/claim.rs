@@ -1,6 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use esker_metadata_core::conditions::{Code, Failures};
 use esker_types::backoff::Backoff;
 use tokio_util::sync::CancellationToken;
 
@@ -37,12 +38,16 @@ pub(super) async fn claimed(gateway: &Gateway, bucket: &Bucket) {
         return tracing::info!(bucket = bucket.store.location().describe(), "read-only: new segments stay on bookies");
     }
     let mut pause = Backoff::new(RETRY_MIN, gateway.config.objects.retry_max.0.max(Duration::from_millis(1)));
-    let mut told = None;
+    let (mut told, mut failures) = (None, Failures::default());
     loop {
         let reason = match bucket.ours(gateway.cluster.incarnation(), gateway.cluster.boot).await {
             Ok(()) => break,
             Err(reason) => reason,
         };
+        let (now, config) = (gateway.clock.now(), &gateway.config);
+        failures.failed(now, "the bucket's claim", Code::OffloadStalled, &reason);
+        let found = failures.findings(now, config.stall_timeout.0, &config.node_name, ToString::to_string);
+        gateway.telemetry.board.look("claim", found);
         // A reason is told once, however often it is met.
         if told.as_ref() != Some(&reason) {
             tracing::warn!(reason, "cannot use the bucket yet; segments stay on bookies");
@@ -52,5 +57,6 @@ pub(super) async fn claimed(gateway: &Gateway, bucket: &Bucket) {
         let longest = if bucket.guard.lacks_claim() { RECHECK_REFUSED } else { Duration::MAX };
         tokio::time::sleep(pause.take().min(longest)).await;
     }
+    gateway.telemetry.board.look("claim", None);
     tracing::info!(bucket = bucket.store.location().describe(), "closed segments go to the bucket");
 }

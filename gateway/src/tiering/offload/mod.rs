@@ -30,6 +30,7 @@ use std::time::Duration;
 
 use esker_cache_core::steps::{Event, Evictions, Policy, Step, Tier};
 use esker_metadata_core::PartitionInfo;
+use esker_metadata_core::conditions::{Code, Failures};
 use esker_types::{AllRules, Offset, PartitionId, SessionId};
 use futures_util::FutureExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -48,6 +49,7 @@ use crate::gateway::Gateway;
 pub use crate::storage::bucket::Bucket;
 use crate::tiering::compaction::Compactor;
 use crate::tiering::compaction::passes::Passes;
+use crate::tiering::stalls;
 use copies::Copies;
 use progress::Progress;
 use spell::Spell;
@@ -82,6 +84,8 @@ struct Done {
     members: Vec<(PartitionId, Tier<AllRules>)>,
     /// The step used the bucket.
     stored: bool,
+    /// The condition if the step keeps failing.
+    stall: Code,
     failed: Option<Failed>,
 }
 
@@ -98,6 +102,7 @@ struct Driver {
     /// Where the last look stopped for want of a place: the next one begins there.
     from: PartitionId,
     spell: Spell,
+    failures: Failures<PartitionId>,
     counted: Option<Instant>,
     /// Bytes that had gone to the bucket at the last count, and how many go in a second of late.
     drained: (u64, f64),
@@ -145,6 +150,7 @@ pub async fn run(
         sharing_first: false,
         from: PartitionId(0),
         spell: Spell::default(),
+        failures: Failures::default(),
         counted: None,
         drained: (0, 0.0),
         backpressure: Backpressure::new(gateway.config.objects.throttle_lag.0, gateway.config.objects.concurrency),
@@ -196,6 +202,8 @@ impl Driver {
         };
         if self.counted.is_none_or(|at| at.elapsed() >= LOOK_MAX) {
             self.count(session);
+            self.failures.retain(|id| self.partitions.get(id).is_some_and(|progress| progress.idle_with.is_none()));
+            stalls::report(&gateway, "offload", &self.failures);
         }
         if ours && self.places.available_permits() > 0 {
             self.start_due(session);
@@ -331,6 +339,8 @@ impl Driver {
         let (work, done, cancel) = (self.work.clone(), self.done.clone(), self.cancel.clone());
         let step = async move {
             let stored = due.iter().any(|due| !matches!(due.step, Step::Propose(_)));
+            let compacts = due.iter().any(|due| matches!(due.step, Step::Clean { .. }));
+            let stall = if compacts { Code::CompactionStalled } else { Code::OffloadStalled };
             let (mut members, mut steps) = (Vec::with_capacity(due.len()), Vec::with_capacity(due.len()));
             for Due { partition, tier, info, step, .. } in due {
                 members.push((partition, tier));
@@ -358,18 +368,19 @@ impl Driver {
                 }
             };
             drop(permit);
-            let _ = done.send(Done { members, stored, failed }).await;
+            let _ = done.send(Done { members, stored, stall, failed }).await;
         };
         let threads = self.gateway.storage.offload_threads.clone();
         self.tasks.spawn(async move { threads.run(step).await });
     }
 
     fn settle(&mut self, done: Done) {
-        let Done { members, stored, failed } = done;
+        let Done { members, stored, stall, failed } = done;
         let Some(first) = members.first().map(|(id, _)| *id) else { return };
         let Some(Failed { by, failure }) = failed else {
             for (id, tier) in members {
                 self.partitions.entry(id).and_modify(|progress| progress.went_well(tier));
+                self.failures.worked(&id);
             }
             if stored {
                 self.spell.worked();
@@ -391,6 +402,7 @@ impl Driver {
                 continue;
             }
             progress.failed(own, most, (spread % 1_000) as f64 / 1_000.0);
+            self.failures.failed(self.gateway.clock.now(), id, stall, &failure);
             (culprit, tries) = (id, progress.failures);
         }
         match failure {

@@ -25,11 +25,13 @@ use crate::tiering::compaction::Compactor;
 use crate::tiering::compaction::passes::Passes;
 
 /// The step was not done, or nobody knows: it is tried again after a while.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
     /// The bucket is in trouble, for others too.
+    #[error(transparent)]
     Store(esker_cache::Error),
     /// Something about this partition.
+    #[error("{0}")]
     Other(String),
 }
 

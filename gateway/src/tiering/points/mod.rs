@@ -13,9 +13,10 @@ use std::sync::Arc;
 
 use esker_cache::store::CredentialsKey;
 use esker_metadata_core::State;
-use esker_types::{PartitionId, SessionId};
+use esker_types::SessionId;
 
 pub use self::status::request;
+use super::stalls::name;
 use crate::coordinators::groups::Groups;
 use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
@@ -38,10 +39,4 @@ fn taker(state: &State) -> Option<SessionId> {
 /// The bound, ms. 0: there is none.
 fn max_age_ms(state: &State) -> u64 {
     state.cluster().filter(|_| !state.is_read_only()).map_or(0, |cluster| cluster.recovery_point_ms)
-}
-
-/// `orders/3`
-fn name(state: &State, partition: PartitionId) -> String {
-    let named = state.partition(partition).and_then(|record| Some((state.topic(record.topic)?, record.index)));
-    named.map_or_else(|| format!("partition {partition}"), |(topic, index)| format!("{}/{index}", topic.name))
 }

@@ -295,6 +295,7 @@ fn cluster_rows() -> Vec<Row<Frame>> {
         }),
         row("Alter:Cluster", Nothing, |_| drain(op::CALL_DRAIN_GATEWAY, GATEWAY)),
         row("Alter:Cluster", Nothing, |_| drain(op::CALL_DRAIN_BOOKIE, "bookie-1")),
+        row("Alter:Cluster", Nothing, |_| drain(op::CALL_PLAN_DRAIN, "bookie-1")),
         row("Alter:Cluster", Nothing, |_| call(op::CALL_FORGET_NODE, ForgetNode { name: GATEWAY.to_owned() }))
             .fails_with(Precondition),
         row("Alter:Cluster", Nothing, |_| {

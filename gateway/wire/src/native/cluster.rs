@@ -182,6 +182,17 @@ pub struct Drained {
     pub thin: u64,
 }
 
+/// The response to `CALL_PLAN_DRAIN`, whose request is a [`DrainNode`]: what the drain of a bookie would do.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[non_exhaustive]
+pub struct DrainPlan {
+    #[prost(message, required, tag = "1")]
+    pub segments: Drained,
+    /// Topics that would stop accepting writes, because too few bookies or zones are left.
+    #[prost(uint64, tag = "2")]
+    pub blocked_topics: u64,
+}
+
 /// `CALL_FORCE_CLOSE`: declares the unreadable records of a partition lost after its bookies were permanently lost, so
 /// that the partition is available again. This loses data.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

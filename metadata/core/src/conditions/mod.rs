@@ -7,6 +7,7 @@
 mod catalogue;
 mod cluster;
 mod events;
+mod failures;
 mod health;
 mod node;
 mod offline;
@@ -18,6 +19,7 @@ mod unreadable;
 pub use catalogue::{Code, Entry};
 pub use cluster::{Voters, bucket_ahead, newborn, nodes, versions, voters};
 pub use events::{Events, Roster, merge_events};
+pub use failures::Failures;
 pub use node::{certificates, quorum};
 pub use offline::{Cause, Stalls, names_partition, offline};
 pub use pace::{Filling, Late};
