@@ -124,6 +124,10 @@ pub enum Rule {
     MirroredOffsetsClamped,
     /// M7: a mirrored group offset never replaces a local commit.
     LocalCommitsStay,
+    /// M8: a fence keeps a topic open only if the operator or every broker states that it is open.
+    FenceNeverWidens,
+    /// M9: a cut-over closes one cluster to producers before it opens the other.
+    CutOverClosesFirst,
     /// R65: a cut starts only when no commit is waiting for its markers.
     CutWaitsForMarkers,
     /// R65: a cut is discarded if a commit was decided while it was taken.

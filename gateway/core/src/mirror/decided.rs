@@ -41,7 +41,8 @@ pub struct Decided {
 pub enum Uncopyable {
     #[error(
         "the batch at offset {offset} has message format {format}, and only format 2 can be mirrored: delete the old \
-         records at the source with kafka-delete-records.sh, or exclude the topic"
+         records at the source with kafka-delete-records.sh, which requires cleanup.policy=delete, or exclude the topic \
+         and copy it with MirrorMaker 2"
     )]
     Format { offset: Offset, format: i8 },
     #[error("the source returned a malformed batch at offset {offset}: {error}")]
