@@ -24,6 +24,8 @@ use crate::pool::Pool;
 const MAP_TRY: Duration = Duration::from_secs(2);
 /// Then a second gateway is asked for the map, too: the first one may be dead.
 const MAP_PATIENCE: Duration = Duration::from_millis(200);
+/// All bootstrap addresses are tried within this time, however many of them are unused.
+const BOOTSTRAP_SPREAD: Duration = Duration::from_secs(2);
 /// Who looks for a new owner again and again takes a map of this age: a thousand slow partitions ask no more than one.
 const MAP_FRESH: Duration = Duration::from_millis(100);
 /// Without an answer for so long, others are asked who the owner is.
@@ -77,15 +79,20 @@ impl Cluster {
             place.extend(first_address(gateway));
         }
         let mut servers: Vec<String> = Vec::new();
-        for server in known.into_iter().chain(self.pool.config.servers.iter().cloned()) {
-            if !servers.contains(&server) {
-                servers.push(server);
+        for server in known.iter().chain(&self.pool.config.servers) {
+            if !servers.contains(server) {
+                servers.push(server.clone());
             }
         }
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % servers.len().max(1);
         servers.rotate_left(turn);
         servers.sort_by_cached_key(|server| {
-            (avoid == Some(server.as_str()), gone.contains(server), !self.pool.is_connected(server))
+            (
+                avoid == Some(server.as_str()),
+                gone.contains(server),
+                !self.pool.is_connected(server),
+                !known.contains(server),
+            )
         });
         servers
     }
@@ -127,6 +134,8 @@ impl Cluster {
         // One name that can't exist brings the gateways without the whole list of topics.
         let request = GetMetadata { topics: vec!["__".to_owned()], ..GetMetadata::default() };
         let call = Call::new("connect", opcode::client::CALL_METADATA, &request).one_round();
+        let servers = u32::try_from(self.pool.config.servers.len()).unwrap_or(u32::MAX).max(1);
+        let call = call.with_patience(MAP_PATIENCE.min(BOOTSTRAP_SPREAD / servers));
         let answer: Metadata = call::any(self, call, None).await?;
         self.learn(&answer);
         Ok(())

@@ -33,6 +33,16 @@ async fn certificate_trouble_is_one_line_that_names_the_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unused_bootstrap_addresses_do_not_use_up_the_call_timeout() {
+    let fake = Fake::start(1);
+    let unused: Vec<_> = (0..21).map(|_| std::net::UdpSocket::bind("127.0.0.1:0").unwrap()).collect();
+    let addresses = unused.iter().map(|socket| socket.local_addr().unwrap().to_string());
+    let servers: Vec<String> = addresses.chain(fake.servers.clone()).collect();
+    let client = Client::connect(ClientConfig::new(servers, Trust::CaPem(fake.ca.clone()))).await.unwrap();
+    client.admin().describe_topic(TOPIC).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn servers_that_do_not_answer_are_named() {
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap().to_string();
