@@ -86,10 +86,11 @@ impl Meter {
     pub fn measure(&self, handles: &Handles, rate_max: u64) -> GatewayLoad {
         let cpu = esker_threads::cpu_time().unwrap_or_default();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = cpu_share(cores, std::env::var("ESKER_CPU_REQUEST").ok().as_deref());
         self.look(Instant::now(), cpu, cores, rate_max, &handles.all())
     }
 
-    fn look(&self, now: Instant, cpu: Duration, cores: usize, rate_max: u64, handles: &[Arc<Handle>]) -> GatewayLoad {
+    fn look(&self, now: Instant, cpu: Duration, cores: f64, rate_max: u64, handles: &[Arc<Handle>]) -> GatewayLoad {
         let mut last = self.last.lock();
         let first = || Sample {
             at: now,
@@ -126,22 +127,33 @@ impl Meter {
             partitions.insert(handle.id, measured);
         }
         if !over.is_zero() {
-            let cores = Duration::from_secs_f64(over.as_secs_f64() * cores as f64);
+            let cores = Duration::from_secs_f64(over.as_secs_f64() * cores);
             let of_cores = cpu.saturating_sub(sample.cpu).div_duration_f64(cores);
             let of_rate = if rate_max == 0 { 0.0 } else { all.bytes_in as f64 / over.as_secs_f64() / rate_max as f64 };
-            sample.busy.add(of_cores.max(of_rate).min(1.0), over);
+            // A gateway can exceed its CPU request. Capping that would make all such gateways look equally busy.
+            sample.busy.add(of_cores.max(of_rate.min(1.0)), over);
             sample.traffic.add(all, over);
         }
         (sample.at, sample.cpu, sample.partitions) = (now, cpu, partitions);
         sample.told = GatewayLoad {
             busy_permille: (sample.busy.value() * 1_000.0).round() as u32,
-            cores_permille: u32::try_from(cores * 1_000).unwrap_or(u32::MAX),
+            cores_permille: (cores * 1_000.0).round() as u32,
             traffic: Some(sample.traffic.traffic()),
             partitions: heaviest(now, &sample.partitions),
             rate_max,
         };
         sample.told.clone()
     }
+}
+
+/// The cores that load is measured against. A container without a CPU limit sees all cores of its machine, but is only
+/// guaranteed its `request`, which is a Kubernetes quantity such as `2` or `500m`.
+fn cpu_share(visible: usize, request: Option<&str>) -> f64 {
+    let request = request.and_then(|text| match text.strip_suffix('m') {
+        Some(millis) => millis.parse::<f64>().ok().map(|millis| millis / 1_000.0),
+        None => text.parse().ok(),
+    });
+    request.filter(|cores| (0.001..visible as f64).contains(cores)).unwrap_or(visible as f64)
 }
 
 fn heaviest(now: Instant, partitions: &HashMap<PartitionId, Measured>) -> Vec<PartitionLoad> {
@@ -189,12 +201,12 @@ mod tests {
         let (busy, idle) = (handle(1), handle(2));
         let handles = [busy.clone(), idle];
         let at = |seconds| began + Duration::from_secs(seconds);
-        assert_eq!(meter.look(at(0), Duration::ZERO, 2, 0, &handles).busy_permille, 0);
+        assert_eq!(meter.look(at(0), Duration::ZERO, 2.0, 0, &handles).busy_permille, 0);
         let mut told = GatewayLoad::default();
         for second in 1..=10 {
             busy.passed.taken(1_000);
             busy.passed.given(500);
-            told = meter.look(at(second), Duration::from_millis(second * 500), 2, 0, &handles);
+            told = meter.look(at(second), Duration::from_millis(second * 500), 2.0, 0, &handles);
         }
         let traffic = Traffic { bytes_in: 1_000, bytes_out: 500, requests: 2 };
         assert_eq!((told.busy_permille, told.traffic), (250, Some(traffic)));
@@ -202,21 +214,32 @@ mod tests {
 
         let again = handle(1);
         again.passed.taken(100);
-        told = meter.look(at(11), Duration::from_secs(5), 2, 0, &[again]);
+        told = meter.look(at(11), Duration::from_secs(5), 2.0, 0, &[again]);
         assert_eq!(told.partitions[0].traffic.map(|t| t.bytes_in), Some(100));
         assert_eq!(told.partitions[0].seconds, 1);
         for second in 12..200 {
-            told = meter.look(at(second), Duration::from_secs(5), 2, 0, &[]);
+            told = meter.look(at(second), Duration::from_secs(5), 2.0, 0, &[]);
         }
         assert_eq!((told.busy_permille, told.partitions.len()), (0, 0));
     }
 
     #[test]
+    fn load_on_a_large_machine_is_measured_against_the_cpu_request() {
+        let busy = |request| {
+            let (meter, began, cores) = (Meter::default(), Instant::now(), cpu_share(100, request));
+            meter.look(began, Duration::ZERO, cores, 0, &[]);
+            meter.look(began + Duration::from_secs(10), Duration::from_secs(10), cores, 0, &[]).busy_permille
+        };
+        assert_eq!([Some("2"), Some("500m")].map(busy), [500, 2_000]);
+        assert_eq!([None, Some("0"), Some("NaN"), Some("200")].map(busy), [10; 4]);
+    }
+
+    #[test]
     fn whoever_takes_all_that_it_was_set_is_busy() {
         let (meter, began, written) = (Meter::default(), Instant::now(), handle(1));
-        meter.look(began, Duration::ZERO, 2, 1_000, &[]);
+        meter.look(began, Duration::ZERO, 2.0, 1_000, &[]);
         written.passed.taken(9_000);
-        let told = meter.look(began + Duration::from_secs(10), Duration::ZERO, 2, 1_000, &[written]);
+        let told = meter.look(began + Duration::from_secs(10), Duration::ZERO, 2.0, 1_000, &[written]);
         assert_eq!((told.busy_permille, told.rate_max), (900, 1_000));
     }
 }

@@ -23,7 +23,7 @@ pub struct Traffic {
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GatewayLoad {
     /// Share of what this gateway can do that it does: of its processors' time, or of the rate that it was set
-    /// (`append.rate-max`) if that is more. In thousandths.
+    /// (`append.rate-max`) if that is more. In thousandths; above 1,000 if the gateway exceeds its CPU request.
     #[prost(uint32, tag = "1")]
     pub busy_permille: u32,
     /// Processors that the process may use, in thousandths.
