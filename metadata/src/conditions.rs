@@ -11,6 +11,7 @@ use esker_metadata_client::{Board, LOOK_EVERY};
 use esker_metadata_core::conditions::{self, Code, Filling, Finding, Roster, Survey, Tally, Voters};
 use esker_metadata_core::{BookieState, State};
 use esker_net::{Address, Pool, RpcError};
+use esker_store::Store;
 use esker_types::condition::{AskConditions, Conditions, Spoken};
 use esker_types::{BookieId, Role, Time, opcode};
 use futures_util::future::join_all;
@@ -52,6 +53,7 @@ pub struct Watcher {
     /// Copies of the metadata that did not get into the bucket, one after the other; and the time between two.
     pub backup_failures: watch::Receiver<u32>,
     pub backup_interval: Duration,
+    pub store: Option<Store>,
 }
 
 /// What is remembered from look to look.
@@ -104,6 +106,9 @@ impl Watcher {
         let born = self.applied.read(|state| state.cluster().is_some());
         let silence = if born { memory.confirmed.elapsed() } else { Duration::ZERO };
         self.board.look("quorum", self.rolled_back().or_else(|| conditions::quorum(silence)));
+        let failure = self.store.as_ref().and_then(Store::refresh_failure);
+        let stale = failure.map(|cause| conditions::credentials_stale(&self.pool.network().identity().name, &cause));
+        self.board.look("credentials", stale);
 
         for _ in 0..LOOKS {
             if let Some(tally) = self.applied.read(|state| memory.survey.step(state, ROWS)) {

@@ -210,7 +210,7 @@ impl Server {
         let backup_failures = Arc::new(watch::Sender::new(0));
         let (comparing, compared) =
             watch::channel(if store.is_some() { Compared::Pending } else { Compared::NotAhead });
-        if let Some(store) = store {
+        if let Some(store) = store.clone() {
             let task = Backups {
                 store,
                 config: config.objects.clone(),
@@ -243,6 +243,7 @@ impl Server {
             metrics: metrics.clone(),
             backup_failures: backup_failures.subscribe(),
             backup_interval: config.objects.snapshot_interval.0,
+            store,
         };
         tasks.spawn(watcher.run(cancel.clone()));
         let upkeep = upkeep(raft.clone(), log, leadership.clone(), applied.clone(), metrics.clone(), cancel.clone());

@@ -331,10 +331,14 @@ impl Shared {
         let (query, key) = (&call.query, &key.replace("%3D", "="));
         let mut state = self.state.lock();
         if state.wants_md5 && call.method == "PUT" && !body.is_empty() {
+            let signature = call.head.headers.get("authorization").and_then(|value| value.to_str().ok());
             match call.head.headers.get("content-md5").map(|sum| sum.as_bytes()) {
                 None => return answer::said(400, "InvalidRequest", NO_MD5),
                 Some(sum) if sum != BASE64_STANDARD.encode(Md5::digest(&body)).as_bytes() => {
                     return answer::error(400, "BadDigest");
+                }
+                Some(_) if signature.is_some_and(|signature| !signature.contains("content-md5")) => {
+                    return answer::said(403, "AccessDenied", "a header of the request is not signed");
                 }
                 Some(_) => {}
             }

@@ -1,8 +1,11 @@
 //! The SSD tier's folder. What is in it belongs to the cache and may be thrown away.
 
 use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// Raise it when what is stored under a key changes.
 const FORMAT: u32 = 1;
@@ -10,46 +13,46 @@ const FORMAT: u32 = 1;
 const FOYER: &str = "0.22.6";
 const PREFIX: &str = "esker-cache-";
 
-/// The folder of this format, held by this process alone.
-#[derive(Clone, Debug)]
+/// The configured directory. From its first use until it is dropped, other processes cannot use it.
+#[derive(Debug)]
 pub(super) struct Folder {
+    pub root: PathBuf,
+    /// The subdirectory of this format.
     path: PathBuf,
-    /// Keeps other processes out until the last clone is dropped.
-    _lock: Arc<File>,
+    lock: Mutex<Option<File>>,
 }
 
 impl Folder {
-    /// None without a folder in the configuration, or if it can't be used; that is said in the log.
-    pub(super) fn open(dir: &Path) -> Option<Self> {
-        if dir.as_os_str().is_empty() {
-            return None;
-        }
-        match Self::try_open(dir) {
-            Ok(folder) => Some(folder),
-            Err(error) => {
-                let dir = dir.display();
-                tracing::warn!(%dir, %error, "cannot use the SSD cache directory; caching in memory only");
-                None
-            }
+    pub(super) fn new(root: &Path) -> Self {
+        Self {
+            root: root.to_owned(),
+            path: root.join(format!("{PREFIX}{FORMAT}-foyer-{FOYER}")),
+            lock: Mutex::default(),
         }
     }
 
-    fn try_open(dir: &Path) -> std::io::Result<Self> {
+    /// Takes the lock and deletes other formats, once.
+    fn acquire(&self) -> io::Result<()> {
+        let (dir, mut held) = (&self.root, self.lock.lock());
+        if held.is_some() {
+            return Ok(());
+        }
         std::fs::create_dir_all(dir)?;
         let lock = File::options().create(true).truncate(false).write(true).open(dir.join("lock"))?;
-        lock.try_lock().map_err(|_| std::io::Error::other("another process uses it"))?;
-        let name = format!("{PREFIX}{FORMAT}-foyer-{FOYER}");
+        lock.try_lock().map_err(|_| io::Error::other("another process uses it"))?;
         for found in std::fs::read_dir(dir)?.flatten() {
             let other = found.file_name();
-            if other.to_string_lossy().starts_with(PREFIX) && *other != *name {
+            if other.to_string_lossy().starts_with(PREFIX) && found.path() != self.path {
                 std::fs::remove_dir_all(found.path())?;
             }
         }
-        Ok(Self { path: dir.join(name), _lock: Arc::new(lock) })
+        *held = Some(lock);
+        Ok(())
     }
 
     /// The directory of one pool. Deletes what an earlier size of the pool left. None: the pool has no SSD tier.
-    pub(super) fn pool(&self, name: &str, files: Files) -> Option<PathBuf> {
+    pub(super) fn pool(&self, name: &str, files: Files) -> io::Result<Option<PathBuf>> {
+        self.acquire()?;
         let dir = (files.count > 0).then(|| self.path.join(format!("{name}-{}", files.bytes)));
         // What cannot be deleted only takes space.
         for other in listed(&self.path) {
@@ -58,18 +61,30 @@ impl Folder {
                 let _ = std::fs::remove_dir_all(other);
             }
         }
-        let dir = dir?;
+        let Some(dir) = dir else { return Ok(None) };
         // The library panics if it cannot create the directory.
-        if let Err(error) = std::fs::create_dir_all(&dir) {
-            tracing::warn!(dir = %dir.display(), %error, "cannot create the SSD cache directory; caching in memory only");
-            return None;
-        }
+        std::fs::create_dir_all(&dir)?;
         // The library numbers the files from 0, with leading zeros.
         for file in listed(&dir).into_iter().skip(files.count) {
             let _ = std::fs::remove_file(file);
         }
-        Some(dir)
+        Ok(Some(dir))
     }
+}
+
+/// The free bytes of the file system, if they are fewer than `reserve` and the sparse files in `dir` can outgrow them.
+pub(super) fn low_space(dir: &Path, reserve: u64) -> Option<u64> {
+    let stats = rustix::fs::statvfs(dir).ok().filter(|stats| stats.f_blocks > 0)?;
+    let free = stats.f_bavail.saturating_mul(stats.f_frsize);
+    let unallocated = || -> u64 {
+        listed(dir).iter().flat_map(std::fs::metadata).map(|file| file.len().saturating_sub(file.blocks() * 512)).sum()
+    };
+    (free < reserve && free < unallocated()).then_some(free)
+}
+
+/// Deletes a pool's files. They are truncated first, because the library may still have them open.
+pub(super) fn discard(dir: &Path) -> io::Result<()> {
+    listed(dir).iter().try_for_each(|file| File::create(file).and_then(|_| std::fs::remove_file(file)))
 }
 
 /// In the order of their names.
@@ -110,13 +125,14 @@ mod tests {
         let counts = [0, 64 << 20, 14 << 30, 64 << 30, 1 << 40].map(|capacity| Files::of(capacity).count);
         assert_eq!(counts, [0, 4, 56, 64, 1_024]);
         let root = tempfile::tempdir().expect("temporary directory");
-        let folder = Folder::open(root.path()).expect("usable");
-        let dir = folder.pool("scan", Files::of(128 << 20)).expect("created");
+        let folder = Folder::new(root.path());
+        let pool = |name, files| folder.pool(name, files).expect("usable");
+        let dir = pool("scan", Files::of(128 << 20)).expect("created");
         (0..8).for_each(|n| std::fs::write(dir.join(format!("file-{n:08}")), "x").expect("writable"));
-        assert_eq!(folder.pool("scan", Files::of(64 << 20)), Some(dir.clone()));
+        assert_eq!(pool("scan", Files::of(64 << 20)), Some(dir.clone()));
         assert_eq!(listed(&dir).last(), Some(&dir.join("file-00000003")));
-        assert!(folder.pool("tail", Files::of(0)).is_none() && dir.exists());
-        assert!(folder.pool("scan", Files::of(1 << 40)).is_some() && !dir.exists());
+        assert!(pool("tail", Files::of(0)).is_none() && dir.exists());
+        assert!(pool("scan", Files::of(1 << 40)).is_some() && !dir.exists());
     }
 
     #[test]
@@ -125,10 +141,11 @@ mod tests {
         let old = dir.path().join("esker-cache-0-foyer-0.1.0/tail");
         std::fs::create_dir_all(&old).expect("writable");
         std::fs::write(dir.path().join("mine.txt"), "x").expect("writable");
-        let folder = Folder::open(dir.path()).expect("usable");
+        let folder = Folder::new(dir.path());
+        folder.acquire().expect("usable");
         assert!(!old.exists() && dir.path().join("mine.txt").exists());
-        assert!(Folder::open(dir.path()).is_none(), "one process at a time");
+        assert!(Folder::new(dir.path()).acquire().is_err(), "one process at a time");
         drop(folder);
-        assert!(Folder::open(dir.path()).is_some());
+        assert!(Folder::new(dir.path()).acquire().is_ok());
     }
 }

@@ -38,21 +38,14 @@ impl Eraser {
     }
 
     /// No block may be submitted meanwhile. A concurrent read fails its checksum, and is served from the bucket.
-    pub async fn erase(&mut self, cache: &HybridCache<BlockKey, Block>) {
+    pub async fn erase(&mut self, cache: &HybridCache<BlockKey, Block>) -> io::Result<()> {
         let (dir, stamp) = (self.dir.clone(), self.stamp.clone());
-        let erased = async {
-            // This forgets the blocks, but overwrites only the first page of each file.
-            cache.storage().destroy().await.map_err(io::Error::other)?;
-            tokio::task::spawn_blocking(move || zero(&dir, &stamp)).await.map_err(io::Error::other)?
-        };
-        let dir = self.dir.display();
-        match erased.await {
-            Ok(()) => tracing::info!(%dir, "erasure pass over the SSD cache is complete"),
-            Err(error) => {
-                tracing::warn!(%dir, %error, "erasure pass over the SSD cache is incomplete; delete the directory and restart");
-            }
-        }
+        // This forgets the blocks, but overwrites only the first page of each file.
+        cache.storage().destroy().await.map_err(io::Error::other)?;
+        tokio::task::spawn_blocking(move || zero(&dir, &stamp)).await.map_err(io::Error::other)??;
+        tracing::info!(dir = %self.dir.display(), "erasure pass over the SSD cache is complete");
         self.due = Instant::now().checked_add(self.interval);
+        Ok(())
     }
 }
 

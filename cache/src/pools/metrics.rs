@@ -41,7 +41,7 @@ impl PoolMetrics {
         to.register("joined", "Reads that joined a fetch of the same block in flight", m.joined.clone());
         to.register(
             "ssd_skipped_blocks",
-            "Blocks that were not cached on SSD because it was too slow",
+            "Blocks that were not cached on SSD because it was too slow, full or failing",
             m.skipped.clone(),
         );
         to.register_with_unit("fetching", "Bytes in flight from object storage", Unit::Bytes, m.fetching.clone());

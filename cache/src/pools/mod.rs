@@ -12,7 +12,10 @@ mod flight;
 mod metrics;
 mod pace;
 mod pool;
+mod tiers;
 mod writer;
+
+use std::sync::Arc;
 
 use crate::config::Config;
 use crate::store::Error;
@@ -38,7 +41,7 @@ impl Pools {
     /// # Errors
     /// Only those of memory itself; none are known.
     pub async fn open(config: &Config, metrics: &PoolMetrics) -> Result<Self, Error> {
-        let folder = disk::Folder::open(&config.ssd_dir);
+        let folder = (!config.ssd_dir.as_os_str().is_empty()).then(|| Arc::new(disk::Folder::new(&config.ssd_dir)));
         let tail = Pool::open("tail", config.tail.clone(), config, folder.clone(), metrics).await?;
         let scan = Pool::open("scan", config.scan.clone(), config, folder, metrics).await?;
         Ok(Self { tail, scan })

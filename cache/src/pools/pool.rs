@@ -1,28 +1,23 @@
 //! One pool: memory over SSD over the store.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use foyer::{
-    BlockEngineConfig, DeviceBuilder, FsDeviceBuilder, HybridCache, HybridCacheBuilder, HybridCachePolicy,
-    IoEngineConfig, PsyncIoEngineConfig, RecoverMode, S3FifoConfig,
-};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::block::{BLOCK_MAX, Block, Want};
 use super::budget::Budget;
-use super::disk::{Files, Folder};
-use super::erase::Eraser;
+use super::disk::Folder;
 use super::failures::Failures;
 use super::flight::{Flights, Lead, Pending};
 use super::metrics::{Counters, From, PoolMetrics};
 use super::pace::Pace;
-use super::writer::{Writer, buffer_bytes};
-use crate::config::{Config, IoEngine, PoolConfig};
+use super::tiers::{Tiers, guarded};
+use super::writer::Writer;
+use crate::config::{Config, PoolConfig};
 use crate::store::{Error, Kind};
 
 /// Where the blocks of one object come from, and how to tell that they are whole.
@@ -43,8 +38,8 @@ pub struct Pool {
 struct Inner {
     name: &'static str,
     config: PoolConfig,
-    cache: HybridCache<super::BlockKey, Block>,
-    /// None: there is no SSD tier.
+    tiers: Arc<Tiers>,
+    /// None: no SSD tier is configured.
     writer: Option<Writer>,
     flights: Flights,
     failures: Failures,
@@ -57,7 +52,7 @@ struct Inner {
     /// Held by each sequential reader, and here.
     scans: Arc<()>,
     /// Keeps other processes out of the SSD folder.
-    _folder: Option<Folder>,
+    _folder: Option<Arc<Folder>>,
 }
 
 impl std::fmt::Debug for Pool {
@@ -75,34 +70,23 @@ const SSD_QUEUE_PATIENCE: Duration = Duration::from_secs(5);
 /// Fetches of one block whose bytes fail their check, before the object itself counts as damaged: a bit may flip on
 /// the way.
 const FETCHES_MAX: usize = 3;
-/// Memory that one cached block takes beside its bytes.
-const OVERHEAD: usize = 160;
 
 impl Pool {
     pub(super) async fn open(
         name: &'static str,
         config: PoolConfig,
         shared: &Config,
-        folder: Option<Folder>,
+        folder: Option<Arc<Folder>>,
         metrics: &PoolMetrics,
     ) -> Result<Self, Error> {
-        let files = Files::of(config.ssd.as_usize());
-        let dir = folder.as_ref().and_then(|folder| folder.pool(name, files));
-        let cache = match &dir {
-            Some(dir) => hybrid(name, &config, shared.io_engine, dir).await,
-            None => None,
-        };
-        let (cache, folder) = match cache {
-            Some(cache) => (cache, folder),
-            None => (memory_only(name, &config).await?, None),
-        };
+        let (tiers, dir) = Tiers::open(name, &config, shared, folder.as_ref()).await?;
         let permits = usize::try_from(config.fetch_bytes.0 >> 10).unwrap_or(usize::MAX);
         let counters = metrics.of(name);
-        let eraser = dir.filter(|_| cache.is_hybrid()).map(|dir| Eraser::new(name, dir, shared.erase_interval.0));
+        let has_writer = dir.is_some() || tiers.failure().is_some();
         let inner = Inner {
             name,
-            writer: eraser.map(|eraser| Writer::start(cache.clone(), &config, eraser, counters.skipped.clone())),
-            cache,
+            writer: has_writer.then(|| Writer::start(tiers.clone(), dir, counters.skipped.clone())),
+            tiers,
             flights: Flights::default(),
             failures: Failures::default(),
             fetch: Semaphore::new(permits.clamp(1, Semaphore::MAX_PERMITS)),
@@ -138,12 +122,17 @@ impl Pool {
 
     /// Bytes of blocks in memory, and what each takes beside them.
     pub fn memory_bytes(&self) -> usize {
-        self.inner.cache.memory().usage()
+        self.inner.tiers.cache().memory().usage()
     }
 
     /// Whether there is an SSD tier.
     pub fn has_ssd(&self) -> bool {
-        self.inner.cache.is_hybrid()
+        self.inner.tiers.cache().is_hybrid()
+    }
+
+    /// The directory and the cause, while the configured SSD tier takes no writes.
+    pub fn ssd_failure(&self) -> Option<String> {
+        self.inner.tiers.failure()
     }
 
     /// Blocks served so far from memory, SSD and store.
@@ -187,7 +176,7 @@ impl Pool {
         let inner = &self.inner;
         let (mut pending, mut leads) = (Vec::with_capacity(wants.len()), Vec::new());
         for want in wants {
-            let held = inner.cache.memory().get(&want.key).map(|entry| entry.value().0.clone());
+            let held = inner.tiers.cache().memory().get(&want.key).map(|entry| entry.value().0.clone());
             let mut fresh = false;
             if let Some(bytes) = held {
                 if source.check(&want, &bytes) {
@@ -239,14 +228,15 @@ impl Pool {
     /// Finishes the job from the SSD, or gives it back.
     async fn look_on_ssd(&self, job: Job, source: &Arc<dyn Source>) -> Option<Job> {
         let inner = &self.inner;
-        if job.fresh || !inner.cache.is_hybrid() || !inner.cache.storage().may_contains(&job.want.key) {
+        let cache = inner.tiers.cache();
+        if job.fresh || !cache.is_hybrid() || !cache.storage().may_contains(&job.want.key) {
             return Some(job);
         }
         let Ok(Ok(_permit)) = tokio::time::timeout(SSD_QUEUE_PATIENCE, inner.ssd_reads.acquire()).await else {
             inner.counters.faults.inc();
             return Some(job);
         };
-        match tokio::time::timeout(SSD_PATIENCE, inner.cache.get(&job.want.key)).await {
+        match tokio::time::timeout(SSD_PATIENCE, cache.get(&job.want.key)).await {
             Ok(Ok(Some(entry))) => {
                 let bytes = entry.value().0.clone();
                 if source.check(&job.want, &bytes) {
@@ -291,7 +281,7 @@ impl Pool {
             let result = self.good(&job.want, blocks.next().unwrap_or_default(), source).await;
             if let Ok(block) = &result {
                 inner.counters.served(From::Store, block.len());
-                inner.cache.memory().insert(job.want.key, Block(block.clone()));
+                inner.tiers.cache().memory().insert(job.want.key, Block(block.clone()));
                 if let Some(writer) = &inner.writer {
                     writer.write(job.want.key, block);
                 }
@@ -328,7 +318,8 @@ impl Pool {
 
     pub(super) async fn close(&self) {
         self.settle().await;
-        if let Err(error) = self.inner.cache.close().await {
+        let cache = self.inner.tiers.cache();
+        if let Err(error) = guarded(async { cache.close().await.map_err(std::io::Error::other) }).await {
             tracing::warn!(pool = self.inner.name, %error, "the cache did not close cleanly; some cached blocks are lost");
         }
     }
@@ -355,83 +346,4 @@ fn runs(jobs: Vec<Job>, most: u64) -> Vec<Vec<Job>> {
         }
     }
     runs
-}
-
-fn shards(memory: usize) -> usize {
-    // Each shard is bounded on its own, so it must hold a good number of the largest usual blocks.
-    (memory / (32 << 20)).clamp(1, 8)
-}
-
-type Built = HybridCache<super::BlockKey, Block>;
-
-async fn memory_only(name: &'static str, config: &PoolConfig) -> Result<Built, Error> {
-    let memory = config.memory.as_usize();
-    let built = HybridCacheBuilder::new()
-        .with_name(name)
-        .memory(memory)
-        .with_shards(shards(memory))
-        .with_eviction_config(S3FifoConfig::default())
-        .with_weighter(|_, block: &Block| block.0.len() + OVERHEAD)
-        .storage()
-        .build()
-        .await;
-    built.map_err(|e| Error::new(Kind::Disk, "open", "the cache", e.to_string()))
-}
-
-/// None if the SSD can't be used.
-async fn hybrid(name: &'static str, config: &PoolConfig, engine: IoEngine, dir: &Path) -> Option<Built> {
-    if engine == IoEngine::IoUring {
-        match build(name, config, io_uring(), dir).await {
-            Ok(cache) => return Some(cache),
-            Err(error) => tracing::warn!(pool = name, %error, "no io_uring here, using ordinary reads and writes"),
-        }
-    }
-    match build(name, config, Box::new(PsyncIoEngineConfig::new()), dir).await {
-        Ok(cache) => Some(cache),
-        Err(error) => {
-            tracing::warn!(pool = name, %error, "cannot use the SSD cache directory; caching in memory only");
-            None
-        }
-    }
-}
-
-#[cfg(target_os = "linux")]
-fn io_uring() -> Box<dyn IoEngineConfig> {
-    Box::new(foyer::UringIoEngineConfig::new())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn io_uring() -> Box<dyn IoEngineConfig> {
-    Box::new(PsyncIoEngineConfig::new())
-}
-
-async fn build(
-    name: &'static str,
-    config: &PoolConfig,
-    engine: Box<dyn IoEngineConfig>,
-    dir: &Path,
-) -> foyer::Result<Built> {
-    let memory = config.memory.as_usize();
-    let buffer = buffer_bytes(config);
-    let files = Files::of(config.ssd.as_usize());
-    let device = FsDeviceBuilder::new(dir).with_capacity(files.count * files.bytes).build()?;
-    let storage = BlockEngineConfig::new(device)
-        .with_block_size(files.bytes)
-        .with_buffer_pool_size(buffer)
-        .with_submit_queue_size_threshold(buffer);
-    HybridCacheBuilder::new()
-        .with_name(name)
-        // Once per block, soon after its fetch: after a kill -9 the SSD is still warm.
-        .with_policy(HybridCachePolicy::WriteOnInsertion)
-        .with_flush_on_close(false)
-        .memory(memory)
-        .with_shards(shards(memory))
-        .with_eviction_config(S3FifoConfig::default())
-        .with_weighter(|_, block: &Block| block.0.len() + OVERHEAD)
-        .storage()
-        .with_io_engine_config(engine)
-        .with_engine_config(storage)
-        .with_recover_mode(RecoverMode::Quiet)
-        .build()
-        .await
 }

@@ -21,6 +21,11 @@ impl Reader {
         self.inner.pools.tail.has_recent_loss() || self.inner.pools.scan.has_recent_loss()
     }
 
+    /// The directory and the cause, while the SSD cache takes no writes.
+    pub fn ssd_failure(&self) -> Option<String> {
+        self.inner.pools.scan.ssd_failure().or_else(|| self.inner.pools.tail.ssd_failure())
+    }
+
     /// A manifest page, from the store.
     ///
     /// # Errors

@@ -20,16 +20,18 @@ impl Store {
         Ok(self.current_claim(None).await?.map(|stored| stored.claim))
     }
 
-    /// The newest claim. With `known`, an earlier result, this costs one HEAD request unless there is a newer one.
+    /// The newest claim. With `known`, an earlier result, this costs one request unless there is a newer one.
     ///
     /// # Errors
     /// As [`Store::newest_claim`].
     pub async fn current_claim(&self, known: Option<StoredClaim>) -> Result<Option<StoredClaim>, Error> {
         if let Some(StoredClaim { claim, .. }) = known {
             let Some(incarnation) = claim.incarnation.checked_add(1) else { return Ok(known) };
-            match self.size(&Claim { incarnation, ..claim }.key(), CLASS).await {
+            // Not `size`, which needs a second request to confirm that an object is missing.
+            match self.read_whole(&Claim { incarnation, ..claim }.key(), CLAIM_MAX, CLASS).await {
                 Err(error) if error.kind == Kind::NotFound => return Ok(known),
-                found => _ = found?,
+                Err(error) if error.kind != Kind::Damaged => return Err(error),
+                _ => {}
             }
         }
         match self.claim_numbers().await?.pop() {

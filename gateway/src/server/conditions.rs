@@ -113,6 +113,9 @@ fn look(gateway: &Gateway, late: &mut Late) -> Vec<Finding> {
             let what = format!("{name} does not find the claim in {}", bucket.store.location().describe());
             found.push(Finding::new(Code::BucketUnclaimed, name, what));
         }
+        found.extend(bucket.store.refresh_failure().map(|cause| conditions::credentials_stale(name, &cause)));
+        let stalled = bucket.reader.ssd_failure().map(|cause| format!("{name} cannot cache in {cause}"));
+        found.extend(stalled.map(|what| Finding::new(Code::CacheStalled, name, what)));
         let keys = bucket.unexplained.lock();
         let what =
             keys.first().map(|first| format!("the metadata does not account for {first} ({} found)", keys.len()));

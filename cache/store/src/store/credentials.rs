@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider};
-use object_store::{CredentialProvider, Result, StaticCredentialProvider};
+use object_store::{CredentialProvider, HeaderValue, Result, StaticCredentialProvider};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::error::{Kind, classify};
+use super::http::Connector;
 use super::profile::{Found, Profile};
 
 /// Why there are no credentials. Whoever gives them answers over HTTP too, and its 404 must not pass for one of the store.
@@ -19,7 +20,7 @@ use super::profile::{Found, Profile};
 #[error("{0}")]
 pub(super) struct NoCredentials(pub String);
 
-fn none(why: String) -> object_store::Error {
+pub(super) fn none(why: String) -> object_store::Error {
     object_store::Error::Generic { store: "credentials", source: Box::new(NoCredentials(why)) }
 }
 
@@ -89,9 +90,7 @@ impl Aws {
         let has = |key| settings.get_config_value(&key).is_some();
         let role = if has(Key::WebIdentityTokenFile) && has(Key::RoleArn) {
             Role::WebIdentity
-        } else if has(Key::ContainerCredentialsRelativeUri)
-            || (has(Key::ContainerCredentialsFullUri) && has(Key::ContainerAuthorizationTokenFile))
-        {
+        } else if has(Key::ContainerCredentialsRelativeUri) || has(Key::ContainerCredentialsFullUri) {
             Role::Container
         } else if env("AWS_EC2_METADATA_DISABLED").is_some_and(|off| off.eq_ignore_ascii_case("true")) {
             Role::Nobody
@@ -100,6 +99,9 @@ impl Aws {
         };
         let gives_role = match role {
             Role::Nobody => None,
+            Role::Container if !has(Key::ContainerAuthorizationTokenFile) => {
+                Some(without_token_file(settings.clone(), env)?.build()?.credentials().clone())
+            }
             // The library's own, which it gives to stores without keys.
             _ => Some(with_service(settings.clone(), env).build()?.credentials().clone()),
         };
@@ -210,11 +212,22 @@ impl CredentialProvider for Aws {
     }
 }
 
-/// That of the profile whose keys are used, for who names none.
-pub(super) fn region(settings: &AmazonS3Builder, env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
+/// A setting of `AWS_PROFILE`, if that profile's keys are used.
+pub(super) fn profile_setting(key: &str, env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
     let profile = Profile::of(env);
-    let used = profile.named && settings.get_config_value(&Key::AccessKeyId).is_none();
-    if used && matches!(profile.read(), Found::Keys { .. }) { profile.region() } else { None }
+    let used = profile.named && env("AWS_ACCESS_KEY_ID").is_none();
+    if used && matches!(profile.read(), Found::Keys { .. }) { profile.setting(key) } else { None }
+}
+
+/// The library requires a token file. The AWS CLI also takes the token from a variable, or sends none.
+fn without_token_file(settings: AmazonS3Builder, env: &dyn Fn(&str) -> Option<String>) -> Result<AmazonS3Builder> {
+    let token = env("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(|token| HeaderValue::from_str(&token)).transpose();
+    let mut token =
+        token.map_err(|_| none("AWS_CONTAINER_AUTHORIZATION_TOKEN contains a control character".to_owned()))?;
+    token.iter_mut().for_each(|token| token.set_sensitive(true));
+    Ok(settings
+        .with_config(Key::ContainerAuthorizationTokenFile, "/dev/null")
+        .with_http_connector(Connector::Token(token)))
 }
 
 /// With the service of instances where the AWS tools are told to look for it.

@@ -151,7 +151,7 @@ impl Error {
 /// Longest part of a store's answer that is kept. Error pages can be large, and lines in logs should not be.
 const DETAIL_MAX: usize = 400;
 
-fn one_line(text: &str) -> String {
+pub(super) fn one_line(text: &str) -> String {
     let mut line: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if let Some((cut, _)) = line.char_indices().nth(DETAIL_MAX) {
         line.truncate(cut);

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
 use md5::{Digest, Md5};
+use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
     ReqwestConnector,
@@ -19,18 +20,46 @@ use object_store::client::{
 use object_store::{ClientOptions, HeaderValue};
 
 /// Makes clients of that kind.
-#[derive(Debug, Default)]
-pub(super) struct Connector(ReqwestConnector);
+#[derive(Clone, Debug)]
+pub(super) enum Connector {
+    Plain,
+    /// Signs a request again after adding its checksum.
+    S3(Signer),
+    /// For a container's credential service: replaces or removes the `Authorization` header.
+    Token(Option<HeaderValue>),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Signer {
+    pub credentials: AwsCredentialProvider,
+    pub region: String,
+}
+
+impl Signer {
+    /// Replaces the signature, if there is one, with one that covers all current headers.
+    async fn sign_again(&self, request: &mut HttpRequest) -> object_store::Result<()> {
+        let Some(hex) = request.headers().get("x-amz-content-sha256") else { return Ok(()) };
+        let byte = |pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
+        // None for UNSIGNED-PAYLOAD.
+        let digest: Option<Vec<u8>> = hex.as_bytes().chunks(2).map(byte).collect();
+        let credential = self.credentials.get_credential().await?;
+        request.headers_mut().remove("x-amz-security-token");
+        let authorizer = AwsAuthorizer::new(&credential, "s3", &self.region).with_sign_payload(digest.is_some());
+        authorizer.try_authorize(request, digest.as_deref())
+    }
+}
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Line { client: self.0.connect(options)?, wants_md5: AtomicBool::new(false) }))
+        let client = ReqwestConnector::default().connect(options)?;
+        Ok(HttpClient::new(Line { client, connector: self.clone(), wants_md5: AtomicBool::new(false) }))
     }
 }
 
 #[derive(Debug)]
 struct Line {
     client: HttpClient,
+    connector: Connector,
     /// The store has refused an upload for want of its checksum.
     wants_md5: AtomicBool,
 }
@@ -38,11 +67,17 @@ struct Line {
 const MD5: &str = "content-md5";
 
 impl HttpService for Line {
-    fn call<'a, 'b>(&'a self, request: HttpRequest) -> BoxFuture<'b, Result<HttpResponse, HttpError>>
+    fn call<'a, 'b>(&'a self, mut request: HttpRequest) -> BoxFuture<'b, Result<HttpResponse, HttpError>>
     where
         'a: 'b,
         Self: 'b,
     {
+        if let Connector::Token(token) = &self.connector {
+            match token {
+                Some(token) => request.headers_mut().insert("authorization", token.clone()),
+                None => request.headers_mut().remove("authorization"),
+            };
+        }
         match request.method().as_str() {
             "PUT" => Box::pin(self.write(request)),
             "GET" if request.uri().query().is_some_and(asks_for_list) => Box::pin(self.list(request)),
@@ -67,7 +102,7 @@ impl Line {
 
     async fn write(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if self.wants_md5.load(Ordering::Relaxed) {
-            return self.client.execute(summed(request).await?).await;
+            return self.write_with_checksum(request).await;
         }
         let answer = self.client.execute(request.clone()).await?;
         if answer.status().as_u16() != 400 {
@@ -80,11 +115,19 @@ impl Line {
         }
         tracing::debug!("the bucket requires a checksum with each upload");
         self.wants_md5.store(true, Ordering::Relaxed);
-        self.client.execute(summed(request).await?).await
+        self.write_with_checksum(request).await
+    }
+
+    async fn write_with_checksum(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let mut request = summed(request).await?;
+        if let Connector::S3(signer) = &self.connector {
+            signer.sign_again(&mut request).await.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
+        }
+        self.client.execute(request).await
     }
 }
 
-/// With the MD5 of its body. The header needs no signature.
+/// With the MD5 of its body.
 async fn summed(mut request: HttpRequest) -> Result<HttpRequest, HttpError> {
     let body: Vec<Bytes> = HttpResponseBody::new(request.body().clone()).bytes_stream().try_collect().await?;
     let sum = tokio::task::spawn_blocking(move || {

@@ -199,17 +199,20 @@ impl Query {
     }
 
     fn endpoint(&self) -> Result<Option<String>, Error> {
-        let Some(text) = self.value("endpoint") else { return Ok(None) };
-        let bad = |detail: &str| Error::new(Kind::Invalid, "open", "the store", detail);
-        let url = Url::parse(&text).map_err(|_| bad("endpoint must be http://HOST:PORT or https://HOST:PORT"))?;
-        if !url.username().is_empty() || url.password().is_some() {
-            return Err(bad("the endpoint holds credentials: remove them and set them in the environment"));
-        }
-        if !matches!(url.scheme(), "http" | "https") || url.host_str().is_none() {
-            return Err(bad("endpoint must be http://HOST:PORT or https://HOST:PORT"));
-        }
-        Ok(Some(text.trim_end_matches('/').to_owned()))
+        self.value("endpoint").map(|text| parse_endpoint("endpoint", &text)).transpose()
     }
+}
+
+/// `source` names the setting in errors.
+pub(super) fn parse_endpoint(source: &str, text: &str) -> Result<String, Error> {
+    let bad = |detail: &str| Error::new(Kind::Invalid, "open", "the store", format!("{source} {detail}"));
+    let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
+    let url = url.ok_or_else(|| bad("must be http://HOST:PORT or https://HOST:PORT"))?;
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err(bad("holds credentials: remove them and set them in the environment"));
+    }
+    // Normalized: the HTTP client rejects white space that the parser ignores.
+    Ok(url.as_str().trim_end_matches('/').to_owned())
 }
 
 #[cfg(test)]

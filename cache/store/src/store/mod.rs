@@ -8,6 +8,7 @@ mod check;
 mod class;
 mod clients;
 mod credentials;
+mod endpoint;
 mod error;
 mod hedge;
 mod http;
@@ -17,6 +18,7 @@ mod metrics;
 mod open;
 mod profile;
 mod read;
+mod refresh;
 mod restrict;
 mod retry;
 mod upload;
@@ -37,6 +39,7 @@ use class::Gates;
 use clients::Clients;
 use hedge::Hedging;
 use open::OnAws;
+use refresh::Refresh;
 use retry::RetryBudget;
 
 pub use billed::{Billed, Requests};
@@ -63,6 +66,7 @@ pub struct Store {
 struct Inner {
     clients: Clients,
     aws: Option<OnAws>,
+    refresh: Refresh,
     location: Location,
     config: StoreConfig,
     gates: Gates,
@@ -106,6 +110,11 @@ impl Store {
 
     pub fn config(&self) -> &StoreConfig {
         &self.inner.config
+    }
+
+    /// Why the last attempt to obtain credentials failed, if it did.
+    pub fn refresh_failure(&self) -> Option<String> {
+        self.inner.refresh.failure()
     }
 
     /// The full path of `key` in the store.

@@ -14,10 +14,12 @@ use object_store::{ClientOptions, ObjectStore, RetryConfig, StaticCredentialProv
 use super::class::{Class, Gates};
 use super::clients::{Client, Clients};
 use super::credentials::{self, Told};
+use super::endpoint;
 use super::error::{Error, Kind};
-use super::http::Connector;
+use super::http::{Connector, Signer};
 use super::location::{Location, S3};
 use super::metrics::StoreMetrics;
+use super::refresh::Refresh;
 use super::retry::RetryBudget;
 use super::{Inner, Store};
 use crate::config::StoreConfig;
@@ -60,7 +62,7 @@ impl Store {
     /// # Errors
     /// As [`Store::open`].
     pub fn open_as(
-        location: Location,
+        mut location: Location,
         credentials: Option<AwsCredentials>,
         config: StoreConfig,
         metrics: StoreMetrics,
@@ -69,21 +71,26 @@ impl Store {
         if rustls::crypto::CryptoProvider::get_default().is_none() {
             rustls::crypto::ring::default_provider().install_default().ok();
         }
-        let (first, aws) = connect(&location, credentials.clone(), &config)?;
+        if let Location::S3(s3) = &mut location {
+            endpoint::resolve(s3, &env)?;
+        }
+        let refresh = Refresh::default();
+        let (first, aws) = connect(&location, credentials.clone(), &config, &refresh)?;
         let clients = Clients::new(
             first,
             match location {
                 Location::Memory | Location::File { .. } => None,
                 _ => {
-                    let (location, config) = (location.clone(), config.clone());
-                    Some(Box::new(move || Ok(connect(&location, credentials.clone(), &config)?.0)))
+                    let (location, config, refresh) = (location.clone(), config.clone(), refresh.clone());
+                    Some(Box::new(move || Ok(connect(&location, credentials.clone(), &config, &refresh)?.0)))
                 }
             },
         );
         let gates = Gates::new(&config);
         let budget = RetryBudget::new(config.retry_budget);
         let hedging = super::Hedging::new(config.hedge_percent);
-        let inner = Inner { clients, aws, location, config, gates, budget, hedging, metrics, read_only: false.into() };
+        let inner =
+            Inner { clients, aws, refresh, location, config, gates, budget, hedging, metrics, read_only: false.into() };
         Ok(Self { inner: Arc::new(inner), hidden: Arc::default() })
     }
 
@@ -131,17 +138,22 @@ fn env(name: &str) -> Option<String> {
 }
 
 /// A client of the store, with connections of its own.
-fn connect(location: &Location, credentials: Option<AwsCredentials>, config: &StoreConfig) -> Result<Connected, Error> {
+fn connect(
+    location: &Location,
+    credentials: Option<AwsCredentials>,
+    config: &StoreConfig,
+    refresh: &Refresh,
+) -> Result<Connected, Error> {
     let connected = match location {
         Location::Memory => {
             let store = Arc::new(InMemory::new());
             return Ok((Client { objects: store.clone(), parts: Some(store) }, None));
         }
         Location::File { dir } => return Ok((Client { objects: folder(dir)?, parts: None }, None)),
-        Location::S3(s3) => amazon(s3, credentials, config),
-        Location::Google { bucket, endpoint, .. } => google(bucket, endpoint.as_deref(), config),
+        Location::S3(s3) => amazon(s3, credentials, config, refresh),
+        Location::Google { bucket, endpoint, .. } => google(bucket, endpoint.as_deref(), config, refresh),
         Location::Azure { container, account, endpoint, .. } => {
-            azure(container, account.as_deref(), endpoint.as_deref(), config)
+            azure(container, account.as_deref(), endpoint.as_deref(), config, refresh)
         }
     };
     connected.map_err(|e| opening(location, e))
@@ -190,18 +202,19 @@ fn amazon(
     s3: &S3,
     credentials: Option<AwsCredentials>,
     config: &StoreConfig,
+    refresh: &Refresh,
 ) -> Result<Connected, object_store::Error> {
     let plain = is_plain(s3.endpoint.as_deref());
     let settings = std::env::vars_os().filter_map(|(name, value)| {
         let (name, value) = (name.into_string().ok()?, value.into_string().ok()?);
         let key = name.starts_with("AWS_").then(|| name.to_ascii_lowercase().parse().ok())??;
-        (!value.is_empty()).then_some((key, value))
+        (!value.is_empty() && !endpoint::VARIABLES.contains(&name.as_str())).then_some((key, value))
     });
     let mut builder = settings
         .fold(AmazonS3Builder::new(), |builder, (key, value)| builder.with_config(key, value))
         .with_bucket_name(&s3.bucket)
         .with_client_options(client(config, plain))
-        .with_http_connector(Connector::default())
+        .with_http_connector(Connector::Plain)
         .with_retry(no_retries())
         // Some compatible stores lack the bulk request, and deletes are rare.
         .with_disable_bulk_delete(true)
@@ -219,15 +232,18 @@ fn amazon(
         }
         None => {
             if builder.get_config_value(&AmazonS3ConfigKey::Region).is_none()
-                && let Some(region) = credentials::region(&builder, &env)
+                && let Some(region) = credentials::profile_setting("region", &env)
             {
                 builder = builder.with_region(region);
             }
-            credentials::Aws::provider(&builder, &env)?
+            refresh.wrap(credentials::Aws::provider(&builder, &env)?)
         }
     };
     let region = builder.get_config_value(&AmazonS3ConfigKey::Region);
-    let store = Arc::new(builder.with_credentials(credentials.clone()).build()?);
+    let signer =
+        Signer { credentials: credentials.clone(), region: region.as_deref().unwrap_or("us-east-1").to_owned() };
+    let builder = builder.with_credentials(credentials.clone()).with_http_connector(Connector::S3(signer));
+    let store = Arc::new(builder.build()?);
     Ok((Client { objects: store.clone(), parts: Some(store) }, Some(OnAws { credentials, region })))
 }
 
@@ -243,17 +259,22 @@ const GOOGLE_HELP: &str =
     "name a key file by GOOGLE_APPLICATION_CREDENTIALS, or run where a service account is attached";
 const AZURE_HELP: &str = "set AZURE_STORAGE_ACCOUNT_KEY, or run where a managed identity is attached";
 
-fn google(bucket: &str, endpoint: Option<&str>, config: &StoreConfig) -> Result<Connected, object_store::Error> {
+fn google(
+    bucket: &str,
+    endpoint: Option<&str>,
+    config: &StoreConfig,
+    refresh: &Refresh,
+) -> Result<Connected, object_store::Error> {
     let mut builder = GoogleCloudStorageBuilder::from_env()
         .with_bucket_name(bucket)
         .with_client_options(client(config, is_plain(endpoint)))
-        .with_http_connector(Connector::default())
+        .with_http_connector(Connector::Plain)
         .with_retry(no_retries());
     if let Some(endpoint) = endpoint {
         builder = builder.with_base_url(endpoint);
     }
     let credentials = Arc::new(Told(builder.clone().build()?.credentials().clone(), GOOGLE_HELP));
-    let store = Arc::new(builder.with_credentials(credentials).build()?);
+    let store = Arc::new(builder.with_credentials(refresh.wrap(credentials)).build()?);
     Ok((Client { objects: store.clone(), parts: Some(store) }, None))
 }
 
@@ -262,11 +283,12 @@ fn azure(
     account: Option<&str>,
     endpoint: Option<&str>,
     config: &StoreConfig,
+    refresh: &Refresh,
 ) -> Result<Connected, object_store::Error> {
     let mut builder = MicrosoftAzureBuilder::from_env()
         .with_container_name(container)
         .with_client_options(client(config, is_plain(endpoint)))
-        .with_http_connector(Connector::default())
+        .with_http_connector(Connector::Plain)
         .with_retry(no_retries());
     if let Some(account) = account {
         builder = builder.with_account(account);
@@ -275,6 +297,6 @@ fn azure(
         builder = builder.with_endpoint(endpoint.to_owned()).with_allow_http(is_plain(Some(endpoint)));
     }
     let credentials = Arc::new(Told(builder.clone().build()?.credentials().clone(), AZURE_HELP));
-    let store = Arc::new(builder.with_credentials(credentials).build()?);
+    let store = Arc::new(builder.with_credentials(refresh.wrap(credentials)).build()?);
     Ok((Client { objects: store.clone(), parts: Some(store) }, None))
 }

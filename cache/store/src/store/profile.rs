@@ -42,8 +42,8 @@ impl Profile {
         self.settings().found()
     }
 
-    pub fn region(&self) -> Option<String> {
-        self.settings().value("region")
+    pub fn setting(&self, key: &str) -> Option<String> {
+        self.settings().value(key)
     }
 
     /// A file that can't be read is as good as none: who needs the keys is told where they were looked for.

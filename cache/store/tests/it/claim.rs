@@ -129,3 +129,14 @@ async fn a_probe_gets_a_reply_from_a_running_cluster_alone() {
     assert_eq!(replies, (reply.clone(), reply));
     assert_eq!(store.list_all("", Class::Foreground).await, Ok(Vec::new()));
 }
+
+#[tokio::test]
+async fn the_leaders_periodic_check_costs_two_requests() {
+    let (stub, store) = stub().await;
+    store.claim(&claim(1, 0, 1)).await.expect("claimed");
+    let known = store.current_claim(None).await.expect("read");
+    let before = stub.requests("");
+    assert_eq!(store.current_claim(known).await, Ok(known));
+    assert_eq!(store.answer_probe("metadata-1", None).await, Ok(None));
+    assert_eq!(stub.requests("") - before, 2);
+}

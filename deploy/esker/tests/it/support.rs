@@ -111,6 +111,13 @@ impl Standalone {
         self.process.addresses[door].clone()
     }
 
+    /// The description of a condition, while `cluster check` reports it.
+    pub fn condition(&self, code: &str) -> Option<String> {
+        let output = self.run(&["cluster", "check", "--json"]);
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        report["conditions"].as_array()?.iter().find(|condition| condition["code"] == code).map(ToString::to_string)
+    }
+
     pub fn data(&self) -> PathBuf {
         self.folder.path().join("data")
     }

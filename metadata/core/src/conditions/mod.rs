@@ -20,7 +20,7 @@ pub use catalogue::{Code, Entry};
 pub use cluster::{Voters, bucket_ahead, newborn, nodes, versions, voters};
 pub use events::{Events, Roster, merge_events};
 pub use failures::Failures;
-pub use node::{certificates, quorum};
+pub use node::{certificates, credentials_stale, quorum};
 pub use offline::{Cause, Stalls, names_partition, offline};
 pub use pace::{Filling, Late};
 pub use survey::{Survey, Tally};

@@ -33,6 +33,11 @@ pub fn certificates(node: &str, mut files: Vec<(String, i64)>) -> Option<Finding
     Some(Finding::new(Code::Certificate, node, parts.collect::<Vec<_>>().join("; ")).severity(severity))
 }
 
+/// `cause` is the error of the last attempt of `node` to obtain credentials for the bucket.
+pub fn credentials_stale(node: &str, cause: &str) -> Finding {
+    Finding::new(Code::CredentialsStale, node, format!("the credential refresh of {node} fails: {cause}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

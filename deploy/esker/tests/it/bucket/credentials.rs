@@ -5,9 +5,10 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use esker_bench::wait::{until, until_some};
 use esker_s3stub::{Fault, Rule, Stub};
 
-use crate::support::{ESKER, refused};
+use crate::support::{ESKER, Standalone, refused};
 
 const KEYS: &str = r#"{"AccessKeyId":"A","SecretAccessKey":"s","Token":"t","Expiration":"2099-01-01T00:00:00Z"}"#;
 
@@ -31,8 +32,12 @@ impl World {
 
     /// `esker bucket check` with nothing in its environment but `variables`.
     async fn check(&self, variables: &[(&str, &str)]) -> Output {
+        self.run(&["bucket", "check", &self.bucket.url("p")], variables).await
+    }
+
+    async fn run(&self, args: &[&str], variables: &[(&str, &str)]) -> Output {
         let mut command = clean(self.home.path(), variables);
-        command.args(["bucket", "check", &self.bucket.url("p")]);
+        command.args(args).env("AWS_EC2_METADATA_SERVICE_ENDPOINT", format!("http://{}", self.bucket.address()));
         tokio::task::spawn_blocking(move || command.output().expect("starts")).await.expect("no panic")
     }
 
@@ -105,6 +110,8 @@ async fn roles_are_used_and_a_missing_one_is_no_missing_object() {
     service.heal();
     says("GET", "", 200, KEYS);
     world.works(&pod).await;
+    world.works(&[pod[0]]).await;
+    world.works(&[pod[0], ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "secret")]).await;
     // A service account whose token is not mounted: nobody is asked.
     let account = [
         ("AWS_WEB_IDENTITY_TOKEN_FILE", "/nonexistent/token"),
@@ -115,6 +122,61 @@ async fn roles_are_used_and_a_missing_one_is_no_missing_object() {
     // Nobody listens there any more.
     drop(service);
     world.fails(&[(ENDPOINT, &address)], &["the instance metadata service does not respond"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_continue_while_a_failing_refresh_is_reported() {
+    // The library refreshes expired keys at each request. The bucket accepts any keys.
+    const DUE: &str = r#"{"AccessKeyId":"A","SecretAccessKey":"s","Token":"t","Expiration":"2001-01-01T00:00:00Z"}"#;
+    let (world, service) = (World::new().await, Stub::start("none").await.expect("a port"));
+    let responds = |code, text| {
+        service.heal();
+        service.fail(Rule::new("GET", "", usize::MAX, Fault::Page(code, text)));
+    };
+    responds(200, DUE);
+    let mut broker = Standalone::start(&["--object-store", &world.bucket.url("p")]).await;
+    broker.stop().await;
+    for name in ["ACCESS_KEY_ID", "SECRET_ACCESS_KEY", "PROFILE", "ROLE_ARN", "CONTAINER_CREDENTIALS_RELATIVE_URI"] {
+        broker.variable(&format!("AWS_{name}"), "");
+    }
+    for name in ["AWS_CONTAINER_CREDENTIALS_FULL_URI", ENDPOINT] {
+        broker.variable(name, &format!("http://{}", service.address()));
+    }
+    broker.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &world.write("token", "secret"));
+    broker.restart().await;
+    broker.ok(&["topic", "create", "t"]);
+    let upload = || {
+        broker.ok(&["produce", "t", "--file", &world.write("input", "record")]);
+        broker.ok(&["cluster", "flush"]);
+    };
+    upload();
+    responds(500, "");
+    upload();
+    let condition = until_some("the condition is raised", || broker.condition("credentials-stale"));
+    assert!(condition.contains("cannot obtain the container's role"), "{condition}");
+    responds(200, KEYS);
+    until("the condition clears", || broker.condition("credentials-stale").is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn endpoints_have_the_precedence_of_the_aws_cli() {
+    let (world, other) = (World::new().await, Stub::start("other").await.expect("a port"));
+    let [right, wrong] = [&world.bucket, &other].map(|stub| format!("http://{}", stub.address()));
+    let profile =
+        |name, url| format!("[{name}]\naws_access_key_id = A\naws_secret_access_key = s\nendpoint_url = {url}\n");
+    world.write(".aws/credentials", &[profile("right", &right), profile("wrong", &wrong)].concat());
+    let (all, s3, url) = ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", world.bucket.url("p"));
+    for (url, mut variables) in [
+        ("s3://b/p", vec![("AWS_PROFILE", "right")]),
+        ("s3://b/p", vec![("AWS_PROFILE", "wrong"), (all, right.as_str())]),
+        ("s3://b/p", vec![("AWS_PROFILE", "wrong"), (all, wrong.as_str()), (s3, right.as_str())]),
+        (url.as_str(), vec![("AWS_PROFILE", "wrong"), (all, wrong.as_str()), (s3, wrong.as_str())]),
+    ] {
+        // If the endpoint were ignored, the request would still stay on this machine.
+        variables.push(("HTTPS_PROXY", &wrong));
+        let output = world.run(&["bucket", "check", url], &variables).await;
+        assert!(output.status.success() && other.requests("") == 0, "{variables:?}: {output:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

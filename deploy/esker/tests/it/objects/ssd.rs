@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use esker_bench::wait::{until, until_some};
 use esker_s3stub::Stub;
 
 use super::{RUN, consume, create, noise, produce_segments, settle};
@@ -43,4 +44,19 @@ async fn the_cache_takes_no_space_at_first_and_is_warm_after_a_restart() {
         counts.push(fetched(&broker));
     }
     assert!(counts[0] > 0 && counts[1] == 0, "{counts:?} blocks from the bucket");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_cache_is_reported_and_recovers_without_a_restart() {
+    let stub = Stub::start("b").await.expect("a port");
+    let folder = tempfile::tempdir().expect("temporary directory");
+    let lock = std::fs::File::create(folder.path().join("lock")).expect("created");
+    lock.lock().expect("locked");
+    let dir = format!("gateway.objects.cache.ssd-dir={}", folder.path().display());
+    let broker = Standalone::start(&["--object-store", &stub.url("p"), "--set", &dir]).await;
+    let condition = until_some("the condition is raised", || broker.condition("cache-stalled"));
+    assert!(condition.contains("another process uses it"), "{condition}");
+    lock.unlock().expect("unlocked");
+    until("the condition clears", || broker.condition("cache-stalled").is_none());
+    assert!(lock.try_lock().is_err(), "the gateway has opened the cache");
 }
