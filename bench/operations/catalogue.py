@@ -167,7 +167,7 @@ HARMLESS_COMMANDS = {
                   "top, topic list, topic describe, segment list, partition list, group list, group describe, subscription list, "
                   "subscription describe, subscription why-stuck, user list, acl list, quota list, mirror check, mirror status, "
                   "mirror verify, bucket backups, object dump, object verify, config check, config show, debug bundle, health",
-    "does not connect to a cluster": "profile set, profile list, profile remove, wait-for-dns, completion, man",
+    "does not connect to a cluster": "profile set, profile list, profile remove, wait-for-dns, roll-pods, completion, man",
     "only appends, as the step `produce` does through the Kafka API": "produce",
     "sends the same requests as the commands": "console",
     "can only make requests wait or fail": "user set, user delete, acl allow, acl deny, acl delete, quota set",

@@ -139,6 +139,8 @@ pub enum Command {
     },
     /// Wait until a host name resolves to this machine and DNS caches have expired. Example: esker wait-for-dns bookie-1.example.com
     WaitForDns(crate::commands::wait_for_dns::Options),
+    /// Replace outdated Kubernetes pods one at a time; the Helm chart runs this. Example: esker roll-pods esker-bookie --rollout 5e1f
+    RollPods(crate::commands::roll_pods::Options),
     /// Print shell completions. Example: source <(esker completion bash)
     Completion {
         /// Shell to generate completions for

@@ -14,6 +14,7 @@ pub mod parse;
 pub mod profile;
 pub mod recent;
 pub mod resources;
+pub mod rollout;
 pub mod secrets;
 pub mod tls;
 

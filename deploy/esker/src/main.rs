@@ -90,6 +90,7 @@ fn work(cli: Cli) -> Result<Work> {
         Command::Debug(command) => Box::pin(commands::debug::run(command)),
         Command::Health { http, ready } => Box::pin(commands::health::run(http, ready)),
         Command::WaitForDns(options) => Box::pin(commands::wait_for_dns::run(options)),
+        Command::RollPods(options) => Box::pin(commands::roll_pods::run(options)),
         Command::Completion { shell } => Box::pin(async move { commands::help::completion(shell) }),
         Command::Man { folder } => Box::pin(async move { commands::help::man(&folder) }),
     })

@@ -28,6 +28,7 @@ pub mod quorum;
 pub mod quota;
 pub mod recover;
 mod recovery_point;
+pub mod roll_pods;
 pub mod segment;
 pub mod subscription;
 mod table;
