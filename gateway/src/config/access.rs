@@ -7,13 +7,15 @@ use super::Config;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mechanism {
-    #[serde(rename = "scram-sha-256")]
+    #[serde(rename = "scram-sha-256", alias = "SCRAM-SHA-256")]
     ScramSha256,
-    #[serde(rename = "scram-sha-512")]
+    #[serde(rename = "scram-sha-512", alias = "SCRAM-SHA-512")]
     ScramSha512,
     /// The password itself, so that it needs TLS.
+    #[serde(alias = "PLAIN")]
     Plain,
     /// A token of an identity provider, which needs it too.
+    #[serde(alias = "OAUTHBEARER")]
     Oauthbearer,
 }
 

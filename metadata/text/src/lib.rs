@@ -72,6 +72,23 @@ pub fn read_lossy(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&decode(File::open(path)?)?).into_owned())
 }
 
+/// Explains a syntax error at byte `position` if its line has a character that web pages substitute for an ASCII one.
+pub fn pasted_hint(text: &str, position: usize) -> Option<String> {
+    let line = text.lines().nth(text.bytes().take(position).filter(|byte| *byte == b'\n').count())?;
+    line.chars().take_while(|found| *found != '#').zip(1..).find_map(|(found, column): (char, usize)| {
+        let (name, remedy) = match found {
+            '\u{200b}'..='\u{200d}' | '\u{2060}' | '\u{feff}' => ("an invisible character", "delete it"),
+            '\u{2018}'..='\u{201f}' => ("a typographic quote", "replace it with \""),
+            '\u{2010}'..='\u{2015}' => ("a typographic dash", "replace it with -"),
+            _ if found.is_whitespace() && !found.is_ascii() => {
+                ("a no-break or typographic space", "replace it with a space")
+            }
+            _ => return None,
+        };
+        Some(format!("column {column} is {name} (U+{:04X}); {remedy}", u32::from(found)))
+    })
+}
+
 /// Converts UTF-16 to UTF-8, and removes the BOM and the CR of each CRLF.
 fn decode(input: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();

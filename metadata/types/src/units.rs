@@ -43,7 +43,9 @@ impl ByteCount {
 
 /// The text is not a size.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("not a size: {0:?}; write bytes as a number or with B, kB, MB, GB, KiB, MiB, GiB, TiB, for example \"64MiB\"")]
+#[error(
+    "not a size: {0:?}; write a whole number of B, kB, MB, GB, KiB, MiB, GiB or TiB, for example \"1536MiB\" for 1.5 GiB"
+)]
 pub struct BadByteCount(pub String);
 
 impl FromStr for ByteCount {

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use esker_client::{Client, ClientConfig, Identity, Login, Tokens, Trust};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::user::read_password;
 use crate::args::{self, Connect};
@@ -27,15 +29,43 @@ pub async fn connect_with(options: &Connect, call_timeout: Option<Duration>) -> 
         Some(identity) => Box::pin(Client::connect_by(config.clone(), identity.clone())) as Connecting<'_>,
         None => Box::pin(Client::connect(config.clone())),
     };
-    let connected = match connecting().await {
+    let first = connecting().await;
+    if let Err(esker_client::Error::Unreachable(_)) = first
+        && let Some(server) = kafka_listener(&options.server).await
+    {
+        bail!("{server} is a Kafka listener; --server takes the address of the native API (UDP port 4433 by default)");
+    }
+    let connected = match first {
         // A machine that stood still for a moment is no reason to fail a script: everybody is asked once more.
         Err(esker_client::Error::Unreachable(_)) => connecting().await,
         other => other,
     };
     connected.map_err(|error| match error {
+        // A Kafka listener with TLS does not respond to the probe.
+        esker_client::Error::Unreachable(_) if options.server.iter().any(|server| has_kafka_port(server)) => {
+            anyhow!("--server seems to name a Kafka port, but takes the native API's (4433 by default): {error}")
+        }
         esker_client::Error::Unreachable(_) => anyhow!("{error}; is it running there? name another with --server"),
         other => anyhow!(other),
     })
+}
+
+fn has_kafka_port(server: &str) -> bool {
+    [":9092", ":9093", ":9094"].iter().any(|port| server.ends_with(port))
+}
+
+/// The first server, if it responds to a Kafka request over TCP.
+async fn kafka_listener(servers: &[String]) -> Option<&String> {
+    /// Length, ApiVersions version 0, the correlation id, and no client id.
+    const REQUEST: &[u8] = b"\0\0\0\x0a\0\x12\0\0eskr\xff\xff";
+    let server = servers.first()?;
+    let probe = async {
+        let (mut stream, mut head) = (TcpStream::connect(server).await.ok()?, [0; 8]);
+        stream.write_all(REQUEST).await.ok()?;
+        stream.read_exact(&mut head).await.ok()?;
+        head.ends_with(b"eskr").then_some(server)
+    };
+    tokio::time::timeout(Duration::from_secs(1), probe).await.ok()?
 }
 
 /// Which cluster is meant, and who we are to it.

@@ -4,7 +4,7 @@ use std::io::{IsTerminal, Write};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
-use esker_client::{Client, Fetched, History, ReadError, Reader, ReaderConfig};
+use esker_client::{Client, Fetched, History, ReadError, Reader, ReaderConfig, Start};
 use esker_replay::Bucket;
 use esker_wire::batch::Record;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -43,6 +43,9 @@ pub async fn run(args: Consume) -> Result<()> {
         Some(partition) => vec![partition],
         None => (0..topic.partition_count).collect(),
     };
+    if args.to_end && matches!(args.from, Start::Latest) {
+        eprintln!("warning: --from is latest (the default), so --to-end has nothing to read; pass --from earliest");
+    }
     let (to, from) = mpsc::channel(AHEAD);
     let bar = progress(args.to_end);
     let mut readers = JoinSet::new();

@@ -5,6 +5,8 @@ use bytes::Bytes;
 use esker_client::Record;
 use esker_text::{Encoding, UTF8_BOM};
 
+use super::table::count;
+
 /// Each warning is given once.
 pub struct Input<'a> {
     delimiter: Option<&'a [u8]>,
@@ -12,6 +14,8 @@ pub struct Input<'a> {
     is_text: bool,
     /// Of the current line, from 1.
     number: u64,
+    /// Empty lines since the last line with content.
+    blank: u64,
     warned_of_cr: bool,
     warned_of_delimiter: bool,
 }
@@ -19,7 +23,7 @@ pub struct Input<'a> {
 impl<'a> Input<'a> {
     pub fn new(delimiter: Option<&'a [u8]>, is_text: bool) -> Self {
         let delimiter = delimiter.filter(|delimiter| !delimiter.is_empty());
-        Self { delimiter, is_text, number: 0, warned_of_cr: false, warned_of_delimiter: false }
+        Self { delimiter, is_text, number: 0, blank: 0, warned_of_cr: false, warned_of_delimiter: false }
     }
 
     /// The record for the next line.
@@ -35,6 +39,7 @@ impl<'a> Input<'a> {
                 warn(format!("line {} ends with CR, which stays in the record; pass --text to remove it", self.number));
             }
         }
+        self.blank = if matches!(line[..], [] | [b'\r']) { self.blank + 1 } else { 0 };
         let Some(delimiter) = self.delimiter else { return Ok(Record::value(line)) };
         if let Some(at) = line.windows(delimiter.len()).position(|window| window == delimiter) {
             return Ok(Record::key_value(line.slice(..at), line.slice(at + delimiter.len()..)));
@@ -46,6 +51,13 @@ impl<'a> Input<'a> {
             ));
         }
         Ok(Record::value(line))
+    }
+
+    /// After the last line.
+    pub fn finish(self, warn: impl Fn(String)) {
+        if self.blank > 0 {
+            warn(format!("the input ends with {}; blank lines are sent as records", count(self.blank, "blank line")));
+        }
     }
 
     fn first_line(&self, line: Bytes, warn: &impl Fn(String)) -> Result<Bytes> {

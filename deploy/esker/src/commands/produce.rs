@@ -13,6 +13,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 
 use super::input::Input;
+use super::table::count;
 use super::{connect, lines};
 use crate::args::{Acks, Codec, Produce};
 
@@ -114,6 +115,7 @@ async fn send_all(
     }
     settle(&mut outstanding, report, &bar, 0).await?;
     bar.finish_and_clear();
+    records.finish(|warning| eprintln!("warning: {warning}"));
     Ok(())
 }
 
@@ -145,7 +147,8 @@ async fn settle(
 }
 
 fn failed_at(report: &Report) -> String {
-    format!("record {} of the input was not acknowledged; the {0} before it were", report.records)
+    let before = if report.records == 0 { "" } else { "; all earlier lines were" };
+    format!("line {} of the input was not acknowledged{before}", report.records + 1)
 }
 
 /// Spreads records evenly over time.
@@ -184,11 +187,13 @@ fn print(report: &Report, json: bool) -> Result<()> {
     if json {
         println!("{}", serde_json::to_string(report)?);
     } else if report.error.is_none() {
-        eprintln!("{} records, {} bytes", report.records, report.bytes);
+        eprintln!("{}, {}", count(report.records, "record"), count(report.bytes, "byte"));
         for (partition, span) in &report.partitions {
             eprintln!(
-                "  partition {partition}: {} records, offsets {} to {}",
-                span.records, span.first_offset, span.last_offset
+                "  partition {partition}: {}, offsets {} to {}",
+                count(span.records, "record"),
+                span.first_offset,
+                span.last_offset
             );
         }
     }

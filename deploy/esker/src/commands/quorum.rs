@@ -190,7 +190,8 @@ async fn status(connect: &crate::args::Connect, json: bool) -> Result<()> {
         println!("{}", silence.unwrap_or_else(|| check::headline(&status.conditions)));
     }
     println!("cluster {id}, version {}, revision {}", status.version, status.revision);
-    println!("{} topics, {} partitions ({} without a leader)", status.topics, status.partitions, status.ownerless);
+    let (topics, partitions) = (table::count(status.topics, "topic"), table::count(status.partitions, "partition"));
+    println!("{topics}, {partitions} ({} without a leader)", status.ownerless);
     println!("{} on bookies, {} in objects", table::bytes(status.bookie_bytes), table::bytes(status.object_bytes));
     let mut rows = Vec::new();
     for m in &status.metadata {
@@ -228,7 +229,7 @@ async fn status(connect: &crate::args::Connect, json: bool) -> Result<()> {
                 true => g.addresses.join(" "),
                 false => format!("{}, Kafka {}", g.addresses.join(" "), g.kafka),
             },
-            format!("{} partitions", g.partitions),
+            table::count(g.partitions, "partition"),
         ]);
     }
     let zones = status.metadata.iter().map(|_| "").chain(status.bookies.iter().map(|b| b.zone.as_str()));

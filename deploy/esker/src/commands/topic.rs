@@ -5,16 +5,21 @@ mod deletions;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::{Result, bail};
-use esker_client::Error;
 use esker_client::native::{MirrorTopic, TopicInfo, Usage, UsageBy, UsageRow};
+use esker_client::{Client, Error, Start};
+use futures_util::{StreamExt, stream};
 use serde_json::json;
 
 use super::{connect, parse, table, top};
 use crate::args::{Order, Topic};
 
 const WRITE_QUORUM: &str = "esker.write.quorum";
+/// `describe` must also work while leaders are down.
+const OFFSETS_TIMEOUT: Duration = Duration::from_secs(3);
+const OFFSETS_IN_FLIGHT: usize = 64;
 
 pub async fn run(command: Topic) -> Result<()> {
     match command {
@@ -30,11 +35,11 @@ pub async fn run(command: Topic) -> Result<()> {
             let admin = connect::connect(&connect).await?.admin();
             if dry_run {
                 let partitions = admin.validate_create_topic(&name, partitions, &pairs).await?;
-                eprintln!("would create {name} with {partitions} partitions");
+                eprintln!("would create {name} with {}", table::count(partitions, "partition"));
                 return Ok(());
             }
             let created = admin.create_topic(&name, partitions, &pairs).await?;
-            eprintln!("created {name} with {} partitions", created.partitions);
+            eprintln!("created {name} with {}", table::count(created.partitions, "partition"));
         }
         Topic::List { deleted: true, connect, output, .. } => deleted::list(&connect, output.json).await?,
         Topic::List { sort, connect, output, .. } => {
@@ -51,7 +56,7 @@ pub async fn run(command: Topic) -> Result<()> {
                 Err(error) if top::is_older(&error) => None,
                 mirror => mirror?,
             };
-            describe(&topic, mirror.as_ref(), owner, output.json);
+            describe(&topic, &end_offsets(&client, &topic).await, mirror.as_ref(), owner, output.json);
         }
         Topic::Alter { name, partitions, settings, dry_run, connect } => {
             if partitions.is_none() && settings.is_empty() {
@@ -157,14 +162,39 @@ fn list(topics: &[TopicInfo], usage: BTreeMap<String, UsageRow>, sort: Order, js
     );
 }
 
-fn describe<'a>(topic: &TopicInfo, mirror: Option<&MirrorTopic>, owner: impl Fn(u64) -> &'a str, json: bool) {
+/// The high watermarks of the partitions whose leaders respond.
+async fn end_offsets(client: &Client, topic: &TopicInfo) -> BTreeMap<u32, i64> {
+    let admin = &client.admin();
+    let request = |index| async move { (index, admin.list_offsets(&topic.name, index, Start::Latest).await) };
+    let led = topic.partitions.iter().filter(|partition| partition.owner != 0).map(|partition| partition.index);
+    let mut responses = stream::iter(led).map(request).buffer_unordered(OFFSETS_IN_FLIGHT);
+    let (mut ends, mut cause) = (BTreeMap::new(), "no leader responded".to_owned());
+    while let Ok(Some((index, response))) = tokio::time::timeout(OFFSETS_TIMEOUT, responses.next()).await {
+        match response {
+            Ok(offsets) => _ = ends.insert(index, offsets.high_watermark),
+            Err(error) => cause = error.to_string(),
+        }
+    }
+    if let missing @ 1.. = topic.partitions.len() - ends.len() {
+        eprintln!("warning: the end offset of {} is unavailable: {cause}", table::count(missing as u64, "partition"));
+    }
+    ends
+}
+
+fn describe<'a>(
+    topic: &TopicInfo,
+    ends: &BTreeMap<u32, i64>,
+    mirror: Option<&MirrorTopic>,
+    owner: impl Fn(u64) -> &'a str,
+    json: bool,
+) {
     let mirrored_to = |index: u32| mirror?.mirrored_to.get(index as usize).copied().filter(|end| *end >= 0);
     let settings: serde_json::Map<String, serde_json::Value> =
         topic.settings.iter().map(|pair| (pair.key.clone(), pair.value.clone().into())).collect();
     if json {
         let partition = |p: &esker_wire::native::PartitionInfo| {
             json!({ "partition": p.index, "owner": owner(p.owner), "epoch": p.epoch, "log_start": p.log_start,
-                "segments": p.segments })
+                "segments": p.segments, "end_offset": ends.get(&p.index) })
         };
         let partitions: Vec<_> = topic.partitions.iter().map(partition).collect();
         let mut document =
@@ -195,11 +225,13 @@ fn describe<'a>(topic: &TopicInfo, mirror: Option<&MirrorTopic>, owner: impl Fn(
             p.segments.to_string(),
         ];
         cells.extend(mirror.map(|_| mirrored_to(p.index).map_or_else(|| "-".to_owned(), |end| end.to_string())));
+        cells.push(ends.get(&p.index).map_or_else(|| "-".to_owned(), i64::to_string));
         cells
     };
     let rows: Vec<_> = topic.partitions.iter().map(row).collect();
     let mut header = vec!["PARTITION", "OWNER", "EPOCH", "LOG START", "SEGMENTS"];
     header.extend(mirror.map(|_| "MIRRORED TO"));
+    header.push("END OFFSET");
     table::print(&header, &rows);
 }
 

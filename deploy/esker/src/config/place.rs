@@ -14,8 +14,9 @@ pub fn read(path: &Path) -> Result<(String, Table)> {
     match text.parse::<Table>() {
         Ok(table) => Ok((text, table)),
         Err(error) => {
-            let line = line_at(&text, error.span().map_or(0, |span| span.start));
-            Err(anyhow!("{}: line {line}: {}", path.display(), error.message()))
+            let position = error.span().map_or(0, |span| span.start);
+            let hint = esker_text::pasted_hint(&text, position).map(|hint| format!("; {hint}")).unwrap_or_default();
+            Err(anyhow!("{}: line {}: {}{hint}", path.display(), line_at(&text, position), error.message()))
         }
     }
 }

@@ -11,6 +11,7 @@ mod console;
 mod debug;
 mod erasure;
 mod expiry;
+mod hints;
 mod mirror;
 mod nodes;
 mod object;
