@@ -100,6 +100,7 @@ OPTIONAL = {
     "unsubscribe": Kind(queues.unsubscribe, ("subscription delete",), PLAIN, NAME),
     "consume": Kind(queues.consume, ("consume",), PLAIN, NAME | {"then": [None, "nack", "reject"], "max": [None, "2"]}),
     "skip": Kind(queues.skip, ("subscription skip",), PLAIN, NAME),
+    "reset-subscription": Kind(queues.reset, ("subscription reset",), PLAIN, NAME | {"to": [None, "earliest"]}),
     "redrive": Kind(queues.redrive, ("subscription redrive",), PLAIN, NAME),
     "start-mirror": Kind(mirrors.start, ("mirror run",), arguments={"keep-history": [None, "yes"], "name": [None, "two"]}),
     "stop-mirror": Kind(mirrors.stop),

@@ -81,6 +81,14 @@ def skip(world: World, step: Step) -> None:
     subscription.unacked.remove(record)
 
 
+def reset(world: World, step: Step) -> None:
+    topic, name, subscription = existing(world, step)
+    to = step.args.get("to", "latest")
+    world.change(topic.alias, "subscription", "reset", f"{topic.name}/{name}", f"--to={to}")
+    subscription.unacked = subscription.unacked | {record for record in topic.records if record.is_safe} if to == "earliest" else set()
+    subscription.rejected, subscription.changed = set(), time.time()
+
+
 def redrive(world: World, step: Step) -> None:
     topic, name, _ = existing(world, step)
     topics.attempt(world, topic, "subscription", "redrive", f"{topic.name}/{name}")

@@ -46,6 +46,7 @@ groups:
             {{- else if eq $labels.code "mirror-silent" }}Start `esker mirror run`, or check its log
             {{- else if eq $labels.code "group-late" }}Run `esker group describe` to see its members and its stalled partitions
             {{- else if eq $labels.code "subscription-stuck" }}Run `esker subscription why-stuck`
+            {{- else if eq $labels.code "forwarding-stalled" }}Run `esker subscription why-stuck`
             {{- else if eq $labels.code "retention-held" }}Consume or delete the subscription, or resume its timers
             {{- else if eq $labels.code "versions" }}Upgrade the nodes that are behind, then run `esker cluster finalize`
             {{- else }}This condition is newer than these alert rules

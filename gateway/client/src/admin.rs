@@ -3,8 +3,9 @@ use esker_types::{ErrorCode, Offset, opcode::client as op};
 use esker_wire::native::{
     AlterTopic, Check, Checked, ClusterStatus, CreateTopic, CreatedTopic, DeleteRecords, DeleteTopic, DeletedRecords,
     Done, DrainNode, DrainPlan, Drained, ForceClose, ForceClosePlan, ForceClosed, ForgetNode, GetClusterStatus,
-    GetMetadata, GetPlan, KeyValue, ListOffsets, ListSegments, ListedOffsets, ListedSegments, LogOffsets, Metadata,
-    MovePartition, MovedPartition, PartitionName, PlanForceClose, SegmentInfo, SweepBucket, SweptBucket, TopicInfo,
+    GetMetadata, GetPlan, GetTopicOverrides, KeyValue, ListOffsets, ListSegments, ListedOffsets, ListedSegments,
+    LogOffsets, Metadata, MovePartition, MovedPartition, PartitionName, PlanForceClose, SegmentInfo, SweepBucket,
+    SweptBucket, TopicInfo, TopicOverrides,
 };
 
 use crate::call::{self, Call};
@@ -40,6 +41,13 @@ pub(crate) fn name(topic: &str, partition: u32) -> Option<PartitionName> {
 impl Admin {
     pub(crate) async fn any<M: prost::Message + Default>(&self, call: Call) -> Result<M, Error> {
         call::any(&self.client.cluster, call, None).await
+    }
+
+    /// The names of the configs that are set on the topic itself. The others have the cluster's defaults.
+    pub async fn topic_overrides(&self, topic: &str) -> Result<Vec<String>, Error> {
+        let request = esker_wire::message!(GetTopicOverrides { topic: topic.to_owned() });
+        let call = Call::new("topic overrides", op::CALL_TOPIC_OVERRIDES, &request);
+        Ok(self.any::<TopicOverrides>(call).await?.names)
     }
 
     /// Any gateway; what is asked later sees the change.

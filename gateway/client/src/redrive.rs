@@ -95,10 +95,7 @@ impl Admin {
         let mut run =
             Run { admin: self, topic, name, republish, topic_id, partitions, source, dead_letter_topic, ends, done };
         for cause in causes {
-            // A dead-letter topic can serve subscriptions of the same name on several topics.
-            let is_default = run.dead_letter_topic.strip_suffix(".dlq") == Some(topic);
-            let cursor =
-                format!("{name}{REDRIVE_INFIX}{cause}") + &if is_default { String::new() } else { format!(".{topic}") };
+            let cursor = cursor_name(topic, name, &run.dead_letter_topic, cause);
             self.create_subscription(&run.dead_letter_topic, &cursor, Start::Earliest, &[]).await?;
             let mut subscriber = self.client.subscribe(&run.dead_letter_topic, &cursor).await?;
             let mut kept = Vec::new();
@@ -108,6 +105,24 @@ impl Admin {
         }
         Ok(run.done)
     }
+}
+
+/// The subscription of the dead-letter topic that holds the position of redrives.
+pub(crate) fn cursor_name(topic: &str, name: &str, dead_letter_topic: &str, cause: &str) -> String {
+    // A dead-letter topic can serve subscriptions of the same name on several topics.
+    let is_default = dead_letter_topic.strip_suffix(".dlq") == Some(topic);
+    format!("{name}{REDRIVE_INFIX}{cause}") + &if is_default { String::new() } else { format!(".{topic}") }
+}
+
+/// None: the record is not a dead letter of this subscription.
+pub(crate) fn cause_of<'a>(record: &'a StoredRecord, topic: &str, name: &str) -> Option<&'a str> {
+    let origin = (header_text(record, ORIGIN_PREFIX, "topic")?, header_text(record, ORIGIN_PREFIX, "group")?);
+    header_text(record, "", CAUSE).filter(|_| origin == (topic, name))
+}
+
+fn header_text<'a>(record: &'a StoredRecord, prefix: &str, key: &str) -> Option<&'a str> {
+    let is_it = |name: &[u8]| name.strip_prefix(prefix.as_bytes()) == Some(key.as_bytes());
+    std::str::from_utf8(record.headers.iter().rfind(|header| is_it(&header.key))?.value.as_deref()?).ok()
 }
 
 fn id_text(id: &[u8]) -> String {
@@ -163,12 +178,8 @@ impl Run<'_> {
 
     /// Partition and offset of the original, if this is a dead letter of our subscription with this cause.
     fn origin(&self, record: &StoredRecord, cause: &str) -> Option<(u32, Offset)> {
-        let header = |prefix: &str, key: &str| {
-            let is_it = |name: &[u8]| name.strip_prefix(prefix.as_bytes()) == Some(key.as_bytes());
-            std::str::from_utf8(record.headers.iter().rfind(|header| is_it(&header.key))?.value.as_deref()?).ok()
-        };
-        let origin = |key| header(ORIGIN_PREFIX, key);
-        if (origin("topic")?, origin("group")?, header("", CAUSE)?) != (self.topic, self.name, cause) {
+        let origin = |key| header_text(record, ORIGIN_PREFIX, key);
+        if cause_of(record, self.topic, self.name)? != cause {
             return None;
         }
         Some((origin("partition")?.parse().ok()?, origin("offset")?.parse().ok().filter(|offset| *offset >= 0)?))

@@ -2,18 +2,19 @@
 
 use std::time::Duration;
 
-use esker_types::Offset;
 use esker_types::opcode::client as op;
+use esker_types::{ErrorCode, Offset};
 use esker_wire::message;
 use esker_wire::native::{
     AlterSubscription, CreateSubscription, CreatedSubscription, GetSubscriptionStatus, KeyValue, ListSubscriptions,
-    ListedSubscriptions, SkippedRecords, SubscriptionInfo, SubscriptionName, SubscriptionPartition,
+    ListedSubscriptions, ResetSubscription, SkippedRecords, SubscriptionInfo, SubscriptionName, SubscriptionPartition,
     SubscriptionRecords, SubscriptionStatus,
 };
 
 use crate::admin::Admin;
 use crate::call::Call;
 use crate::error::Error;
+use crate::lag::{OffsetChange, ResetError, ResetPlan};
 use crate::reader::Start;
 
 /// The gateway asks the leaders of all partitions, and waits for those that are loading.
@@ -111,6 +112,74 @@ impl Admin {
             if is_last {
                 return Ok(partitions);
             }
+        }
+    }
+
+    /// Fails if a partition is unavailable.
+    pub(crate) async fn available_status(&self, topic: &str, name: &str) -> Result<Vec<SubscriptionPartition>, Error> {
+        let partitions = self.subscription_status(topic, name).await?;
+        let Some(failed) = partitions.iter().find(|status| !status.is_available()) else { return Ok(partitions) };
+        let reason = format!("{topic}/{} is unavailable: {}", failed.partition, failed.detail);
+        Err(Error::Interrupted { what: "subscription status", reason, may_have_applied: false })
+    }
+
+    /// Computes a reset of a subscription or share group, and changes nothing. Without `partitions` it covers all. An
+    /// offset outside the log is replaced by the nearest one inside.
+    pub async fn plan_subscription_reset(
+        &self,
+        topic: &str,
+        name: &str,
+        to: Start,
+        partitions: &[u32],
+    ) -> Result<ResetPlan, ResetError> {
+        self.check_resettable(topic, name).await?;
+        let mut statuses = self.subscription_status(topic, name).await?;
+        let all: Vec<u32> = statuses.iter().map(|status| status.partition).collect();
+        let selected = if partitions.is_empty() { &all[..] } else { partitions };
+        let selected: Vec<String> = selected.iter().map(|partition| format!("{topic}/{partition}")).collect();
+        statuses.retain(SubscriptionPartition::is_available);
+        let starts =
+            statuses.iter().map(|status| ((topic, status.partition.cast_signed()), status.start_offset)).collect();
+        self.plan_moves(name, to, &selected, starts).await
+    }
+
+    /// Atomically applies a plan: records before the new offsets count as acknowledged, and all others are delivered again.
+    /// Native consumers can stay connected. A share group must have no members.
+    pub async fn apply_subscription_reset(
+        &self,
+        topic: &str,
+        name: &str,
+        moves: &[OffsetChange],
+    ) -> Result<(), ResetError> {
+        if let Some(other) = moves.iter().find(|change| change.topic != topic || change.partition < 0) {
+            return Err(ResetError::NoPartition(other.topic.clone(), other.partition));
+        }
+        if self.check_resettable(topic, name).await? {
+            return Ok(self.apply_offset_reset(name, moves).await?);
+        }
+        let starts = moves.iter().map(|change| (change.partition.cast_unsigned(), change.to)).collect();
+        let request = message!(ResetSubscription { topic: topic.to_owned(), name: name.to_owned(), starts: starts });
+        let call = Call::new("reset subscription", op::CALL_RESET_SUBSCRIPTION, &request).with_try(SLOW_TRY);
+        // Not retried after an unknown outcome: consumers would receive records a second time.
+        Ok(self.change(call.telling()).await.map(drop)?)
+    }
+
+    /// Returns whether it is a share group.
+    async fn check_resettable(&self, topic: &str, name: &str) -> Result<bool, ResetError> {
+        match self.describe_subscription(topic, name).await?.kind.as_str() {
+            "timers" => return Err(ResetError::Timers),
+            "share" => {}
+            _ => return Ok(false),
+        }
+        let described = match self.describe_group(name).await {
+            // A restored cluster has the subscriptions of a share group, but not the group.
+            Err(error) if error.code() == Some(ErrorCode::UnknownGroup) => return Ok(true),
+            described => described?,
+        };
+        match (described.group.is_some_and(|info| info.kind == "share"), described.members.len()) {
+            (true, 0) => Ok(true),
+            (true, members) => Err(ResetError::HasMembers { group: name.to_owned(), members }),
+            (false, _) => Err(ResetError::IdTaken(name.to_owned())),
         }
     }
 

@@ -5,6 +5,7 @@ use std::fmt::{self, Write};
 use std::time::Duration;
 
 use askama::filters::Escaper;
+use esker_client::DeadLetters;
 use esker_types::condition::Spoken;
 use time::OffsetDateTime;
 
@@ -119,6 +120,11 @@ pub fn count(n: impl Number, one: &str) -> String {
     if n.value() == 1 { format!("1 {one}") } else { format!("{} {one}s", number(n)) }
 }
 
+/// `12`, or `at least 12` if the count is incomplete.
+pub fn dead_letters(count: DeadLetters) -> String {
+    format!("{}{}", if count.is_complete { "" } else { "at least " }, number(count.records))
+}
+
 /// Seconds as people say them: `4 min`.
 pub fn spoken(seconds: impl Number) -> String {
     Spoken(Duration::from_secs(u64::try_from(seconds.value()).unwrap_or(0))).to_string()
@@ -150,6 +156,9 @@ pub fn moment(ms: impl Number) -> String {
 
 /// A setting's number as people say it; empty if it says itself.
 pub fn meaning(key: &str, value: &str) -> String {
+    if key.starts_with("flush.") {
+        return "ignored: every record is fsynced".to_owned();
+    }
     let Ok(number) = value.parse::<u64>() else {
         let is_unbounded = value == "-1" && (key.ends_with(".ms") || key.ends_with(".bytes"));
         return if is_unbounded { "no limit".to_owned() } else { String::new() };
@@ -204,7 +213,7 @@ mod tests {
         assert_eq!(settings.map(|(key, value)| meaning(key, value)), ["7 days", "no limit", "1.0 GiB"]);
         assert_eq!(
             (meaning("flush.ms", "9223372036854775807"), meaning("a", "5")),
-            ("never".to_owned(), String::new())
+            ("ignored: every record is fsynced".to_owned(), String::new())
         );
         assert_eq!(link("a/b c?<\u{e4}"), "a%2Fb%20c%3F%3C%C3%A4");
         assert_eq!(

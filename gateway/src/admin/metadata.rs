@@ -1,12 +1,13 @@
 use std::time::Duration;
 
 use esker_metadata_core::rights::Operation;
+use esker_metadata_core::settings::Source;
 use esker_metadata_core::{State, TopicRecord};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, TopicId};
 use esker_wire::native::{
-    GROUP_TOPIC, GatewayInfo, GetMetadata, KeyValue, Metadata, MetadataCursor, PartitionInfo, TRANSACTION_TOPIC,
-    TopicInfo,
+    GROUP_TOPIC, GatewayInfo, GetMetadata, GetTopicOverrides, KeyValue, Metadata, MetadataCursor, PartitionInfo,
+    TRANSACTION_TOPIC, TopicInfo, TopicOverrides,
 };
 use tokio::time::Instant;
 
@@ -35,6 +36,18 @@ pub async fn get(caller: Caller<'_>, request: GetMetadata) -> Result<Metadata, E
         }
     }
     Ok(metadata)
+}
+
+/// Requires DescribeConfigs on the topic.
+pub async fn overrides(caller: Caller<'_>, request: GetTopicOverrides) -> Result<TopicOverrides, ErrorInfo> {
+    caller.demand(Operation::DescribeConfigs, Resource::Topic(&request.topic))?;
+    let configs =
+        caller.gateway.cluster.view.read(|state| Some(state.describe_topic(state.topic_by_name(&request.topic)?)));
+    let configs = configs.ok_or_else(|| crate::cluster::unknown_topic(&request.topic))?;
+    let mut overrides = TopicOverrides::default();
+    overrides.names =
+        configs.iter().filter(|config| config.source == Source::Topic).map(|config| config.name.to_owned()).collect();
+    Ok(overrides)
 }
 
 /// Where the coordinators of groups or transactions are. Like the list of gateways this requires no permission: it names no group

@@ -103,7 +103,7 @@ pub async fn delete(caller: Caller<'_>, group: &str, topics: &ByTopic) -> Result
     }
 }
 
-/// Sets the offsets of a group without members: all of them, or none.
+/// Sets the offsets of a group without members: all of them, or none. A share group is reset topic by topic.
 pub async fn reset(caller: Caller<'_>, group: &str, offsets: Vec<CommitOffset>) -> Result<(), Refusal> {
     let invalid = |code, message: String| Err(Refusal::Invalid(ErrorInfo::new(code, message)));
     caller.authorize(Operation::Read, Resource::Group(group))?;
@@ -119,6 +119,9 @@ pub async fn reset(caller: Caller<'_>, group: &str, offsets: Vec<CommitOffset>) 
     // Checked here because the coordinator stores the valid partitions of a commit.
     if let Some(bad) = offsets.iter().find(|at| !exists(caller, &at.topic, at.partition)) {
         return invalid(ErrorCode::UnknownPartition, format!("there is no partition {}/{}", bad.topic, bad.partition));
+    }
+    if super::share::reset_if_shared(caller, group, &offsets).await? {
+        return Ok(());
     }
     let what = audit_text("reset", group, offsets.iter().map(|at| &at.topic));
     let commit = Commit {

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use esker_gateway_core::groups::{ConsumerDescribed, Request, Response, ShareHeartbeat, ShareHeartbeated};
+use esker_gateway_core::groups::{
+    CommitOffset, ConsumerDescribed, Request, Response, ShareHeartbeat, ShareHeartbeated,
+};
 use esker_metadata_core::TopicRecord;
 use esker_metadata_core::queues::{QUEUES_VERSION, SubscriptionKind};
 use esker_metadata_core::rights::Operation;
@@ -37,6 +39,7 @@ pub fn is_enabled(gateway: &Gateway) -> bool {
 
 /// Also subscribes the group to the member's topics, so that they can be assigned.
 pub async fn heartbeat(caller: Caller<'_>, heartbeat: ShareHeartbeat) -> Result<ShareHeartbeated, Refusal> {
+    check_name(caller, &heartbeat)?;
     let first = ask(caller, heartbeat.clone()).await?;
     if first.unstarted.is_empty() {
         return Ok(first);
@@ -57,6 +60,19 @@ pub async fn heartbeat(caller: Caller<'_>, heartbeat: ShareHeartbeat) -> Result<
     tokio::time::timeout(SUBSCRIBE_WAIT, subscribing).await.unwrap_or(Ok(()))?;
     // To the coordinator this looks like a retry after a lost response.
     ask(caller, heartbeat).await
+}
+
+/// Runs before the member joins, so that no share group is created with the name of a native subscription.
+fn check_name(caller: Caller<'_>, heartbeat: &ShareHeartbeat) -> Result<(), Refusal> {
+    let group = &heartbeat.group;
+    let taken = caller.gateway.cluster.view.read(|state| {
+        let kind = |topic: &str| Some(state.subscription(state.topic_by_name(topic)?.id, group)?.kind);
+        heartbeat.topics.iter().flatten().find(|topic| kind(topic) == Some(SubscriptionKind::Native)).cloned()
+    });
+    let Some(topic) = taken.filter(|_| heartbeat.epoch >= 0) else { return Ok(()) };
+    groups::authorize(caller, &Request::ShareHeartbeat(heartbeat.clone()))?;
+    let message = format!("{group:?} is a native subscription of topic {topic:?}: use another group.id");
+    Err(Refusal::Invalid(ErrorInfo::new(ErrorCode::InconsistentGroupProtocol, message)))
 }
 
 async fn ask(caller: Caller<'_>, heartbeat: ShareHeartbeat) -> Result<ShareHeartbeated, Refusal> {
@@ -125,6 +141,39 @@ pub async fn reset(
         );
     }
     Ok(outcomes)
+}
+
+/// [`reset`] for an authorized request that can be for a group of any type. False: it is not a share group.
+pub(super) async fn reset_if_shared(
+    caller: Caller<'_>,
+    group: &str,
+    offsets: &[CommitOffset],
+) -> Result<bool, Refusal> {
+    caller.groups.coordinator_of(group).await?;
+    match check_empty(caller, group, !topics_of(caller, group).is_empty()).await {
+        Err(ErrorCode::UnknownGroup | ErrorCode::InvalidGroupId) => return Ok(false),
+        checked => checked?,
+    }
+    let mut starts: BTreeMap<String, BTreeMap<i32, Offset>> = BTreeMap::new();
+    for at in offsets {
+        starts.entry(at.topic.clone()).or_default().insert(at.partition, at.offset);
+    }
+    let failure = reset(caller, group, &starts).await?.into_iter().flatten().find_map(Result::err);
+    failure.map_or(Ok(true), |error| Err(Refusal::Invalid(error)))
+}
+
+/// The group's backlog in records, and the age of the oldest one in seconds. None: it has no start offsets, or a
+/// partition is unavailable.
+pub async fn lag(caller: Caller<'_>, group: &str) -> Option<(u64, u64)> {
+    let mut lag: Option<(u64, u64)> = None;
+    for topic in topics_of(caller, group) {
+        for status in caller.queues.status(&topic.name, group).await.ok()? {
+            let (status, (records, seconds)) = (status.ok()?, lag.unwrap_or_default());
+            let age_ms = status.oldest_ms.map_or(0, |ms| caller.gateway.clock.wall_ms().saturating_sub(ms).max(0));
+            lag = Some((records.saturating_add(status.lag), seconds.max(age_ms.unsigned_abs() / 1_000)));
+        }
+    }
+    lag
 }
 
 async fn reset_topic(

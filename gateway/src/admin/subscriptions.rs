@@ -13,8 +13,8 @@ use esker_types::error::ErrorInfo;
 use esker_wire::message;
 use esker_wire::native::{
     AlterSubscription, CreateSubscription, CreatedSubscription, Done, GetSubscriptionStatus, KeyValue,
-    ListSubscriptions, ListedSubscriptions, Position, RedrivenRecords, SkippedRecords, SubscriptionInfo,
-    SubscriptionName, SubscriptionPartition, SubscriptionRecords, SubscriptionStatus,
+    ListSubscriptions, ListedSubscriptions, Position, RedrivenRecords, ResetSubscription, SkippedRecords,
+    SubscriptionInfo, SubscriptionName, SubscriptionPartition, SubscriptionRecords, SubscriptionStatus,
 };
 
 use super::configs::{self, ConfigChange, Target};
@@ -101,7 +101,7 @@ pub async fn delete(caller: Caller<'_>, request: SubscriptionName) -> Result<Don
     match find(caller, &topic, &name).await?.1.kind {
         SubscriptionKind::Native | SubscriptionKind::Timers => {}
         SubscriptionKind::Share => {
-            return Err(invalid(format!("{name:?} is a share group; delete it with kafka-share-groups.sh")));
+            return Err(invalid(format!("{name:?} is a share group; delete it with `esker group delete`")));
         }
     }
     let deleted = caller.queues.delete(&topic, &name).await;
@@ -246,6 +246,27 @@ pub async fn redrive(caller: Caller<'_>, request: SubscriptionRecords) -> Result
     }
     let requeued = requeued?;
     Ok(message!(RedrivenRecords { gone: requeued.missing, deferred: requeued.deferred }))
+}
+
+/// Requires Read on topic and group, as resetting a group's offsets does. Connected consumers continue at the new start.
+pub async fn reset(caller: Caller<'_>, request: ResetSubscription) -> Result<Done, ErrorInfo> {
+    let ResetSubscription { topic, name, starts, .. } = request;
+    caller.demand(Operation::Read, Resource::Group(&name))?;
+    caller.demand(Operation::Read, Resource::Topic(&topic))?;
+    if starts.is_empty() || starts.values().any(|offset| *offset < 0) {
+        return Err(invalid("the request must have at least one offset, and none can be negative"));
+    }
+    match find(caller, &topic, &name).await?.1.kind {
+        SubscriptionKind::Native => {}
+        SubscriptionKind::Share => {
+            return Err(invalid(format!("{name:?} is a share group; reset the group's offsets")));
+        }
+        SubscriptionKind::Timers => return Err(invalid("timers cannot be reset")),
+    }
+    let starts: Vec<_> = starts.into_iter().map(|(index, offset)| (index, Start::Offset(offset))).collect();
+    let reset = caller.queues.reset(&topic, &name, &starts).await;
+    caller.audit_outcome(format!("reset subscription {topic}/{name}"), &reset);
+    reset.map(|()| Done { revision: caller.gateway.cluster.view.revision() })
 }
 
 async fn check_records(caller: Caller<'_>, request: &SubscriptionRecords, most: usize) -> Result<(), ErrorInfo> {

@@ -91,6 +91,22 @@ pub struct Status {
     pub done_next: Offset,
     #[prost(int64, tag = "108")]
     pub done_due_before: i64,
+    /// Timers whose delivery time looks like seconds.
+    #[prost(uint64, tag = "109")]
+    pub in_seconds: u64,
+    #[prost(message, repeated, tag = "110")]
+    pub pending: Vec<Pending>,
+}
+
+/// See [`esker_gateway_core::queue::Pending`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Pending {
+    #[prost(string, tag = "1")]
+    pub work: String,
+    #[prost(int64, tag = "2")]
+    pub progress: i64,
+    #[prost(string, tag = "3")]
+    pub cause: String,
 }
 
 /// The result of [`Queues::requeue`](super::Queues::requeue).

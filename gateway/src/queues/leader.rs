@@ -16,7 +16,7 @@ use super::consumer::{member_id, refused, unexpected};
 use super::dispatcher::Message;
 use super::hosted::Hosted;
 use super::peers::{Action, Item, ItemResult};
-use super::{Queues, Status, reader};
+use super::{Pending, Queues, Status, reader};
 use crate::read::first_at_time;
 
 /// How long one machine may take to respond. It waits for its appends, which stall without bookies.
@@ -31,6 +31,15 @@ impl Queues {
         let until = Instant::now() + TIMESTAMPS_WAIT;
         let all: Vec<_> = self.all_hosted().into_iter().map(|hosted| self.status_of_all(hosted, until)).collect();
         stream::iter(all).buffer_unordered(PARALLEL).concat().await
+    }
+
+    /// The local partitions whose subscriptions are not loaded: topic, index and cause.
+    pub fn unloaded(&self) -> Vec<(String, u32, String)> {
+        let live = self.all_hosted().into_iter().filter(|hosted| !hosted.data.news().deleted && !hosted.is_gone());
+        live.filter_map(|hosted| {
+            hosted.mailbox().err().map(|why| (hosted.plan().topic.name.clone(), hosted.index, why))
+        })
+        .collect()
     }
 
     async fn status_of_all(
@@ -122,7 +131,12 @@ impl Queues {
             Some(name) => self.oldest_timestamp(hosted, name, status.start, until).await,
             None => None,
         };
-        let counters = status.counters;
+        let (counters, reason) = (status.counters, shown_reason(&status));
+        let pending = |one: &queue::Pending| Pending {
+            work: one.work.to_owned(),
+            progress: one.progress,
+            cause: one.reason.to_string(),
+        };
         let connected = status.consumers.iter().filter(|consumer| consumer.connected);
         Status {
             partition: hosted.index,
@@ -135,10 +149,10 @@ impl Queues {
             blocked_keys: status.blocked_keys,
             oldest_ms,
             consumers: connected.map(|consumer| member_id(&consumer.member)).collect(),
-            reason: shown_reason(&status).code().to_owned(),
-            explanation: match status.oldest.as_ref().filter(|oldest| **oldest != status.reason) {
-                Some(oldest) => format!("{}; oldest unacked record: {oldest}", status.reason),
-                None => status.reason.to_string(),
+            reason: reason.code().to_owned(),
+            explanation: match status.oldest.as_ref().filter(|oldest| *oldest != reason) {
+                Some(oldest) => format!("{reason}; oldest unacked record: {oldest}"),
+                None => reason.to_string(),
             },
             delivered: counters.delivered,
             redelivered: counters.redelivered,
@@ -149,6 +163,8 @@ impl Queues {
             dropped: counters.dropped,
             filtered: counters.filtered,
             missing: counters.missing,
+            in_seconds: counters.in_seconds,
+            pending: status.pending.iter().map(pending).collect(),
             done_next: status.done.as_ref().map_or(0, |done| done.next),
             done_due_before: status.done.as_ref().map_or(0, |done| done.due_before),
         }
@@ -208,9 +224,12 @@ impl Queues {
     }
 }
 
-/// A dead letter that cannot be written needs an operator even while other records flow.
+/// A dead letter or timer that cannot be forwarded needs an operator even while other records flow.
 fn shown_reason(status: &queue::Status) -> &Reason {
-    status.oldest.as_ref().filter(|oldest| matches!(oldest, Reason::TargetUnavailable { .. })).unwrap_or(&status.reason)
+    let mut reasons = status.pending.iter().map(|pending| &pending.reason);
+    reasons
+        .find(|reason| matches!(reason, Reason::TargetUnavailable { .. } | Reason::ReadFailed { .. }))
+        .unwrap_or(&status.reason)
 }
 
 fn failure(response: &Response) -> ErrorInfo {

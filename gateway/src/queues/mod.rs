@@ -36,7 +36,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub use self::api::{Pushed, Requeued, Start, Status};
+pub use self::api::{Pending, Pushed, Requeued, Start, Status};
 pub use self::consumer::Consumer;
 use self::dispatcher::Mailbox;
 pub use self::forward::forwarder;

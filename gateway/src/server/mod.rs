@@ -1,6 +1,7 @@
 //! A gateway as a whole: what is started, in which order, and how it is stopped.
 
 mod conditions;
+mod forwarding;
 mod holds;
 mod memory;
 mod mirrors;

@@ -11,7 +11,8 @@ use esker_metadata_core::conditions::{Code, Finding};
 use esker_metadata_core::queues::SubscriptionKind;
 use esker_types::Interval;
 use esker_types::condition::Spoken;
-use esker_wire::native::REDRIVE_INFIX;
+use esker_types::usage::TopicLag;
+use esker_wire::native::is_redrive_position;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -19,9 +20,10 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
+use super::forwarding::Stalls;
 use super::holds;
 use crate::gateway::Gateway;
-use crate::queues::{Queues, Status};
+use crate::queues::{Pending, Queues, Status};
 use crate::telemetry::metrics::label;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
@@ -39,7 +41,8 @@ const GAUGES: [Metric<u64>; 4] = [
     ("waiting_records", "Records that wait for redelivery or for their delivery time", |s| s.waiting),
     ("blocked_keys", "Ordering keys whose records wait for an earlier one", |s| s.blocked_keys),
 ];
-const COUNTERS: [Metric<u64>; 8] = [
+const COUNTERS: [Metric<u64>; 9] = [
+    ("timers_in_seconds", "Timers that were due at once because esker.deliver.at was in seconds", |s| s.in_seconds),
     ("deliveries", "Records delivered, including redeliveries", |s| s.delivered),
     ("redeliveries", "Records delivered again", |s| s.redelivered),
     ("acks", "Records acknowledged", |s| s.acked),
@@ -49,6 +52,8 @@ const COUNTERS: [Metric<u64>; 8] = [
     ("timers_forwarded", "Delayed records forwarded to their topic", |s| s.forwarded),
     ("timers_late_milliseconds", "Total time by which delayed records were forwarded late", |s| s.late_ms),
 ];
+/// The index of `timers_in_seconds` in [`COUNTERS`].
+const IN_SECONDS: usize = 0;
 const COUNTED: usize = COUNTERS.len() + Cause::ALL.len();
 
 /// Topic and subscription.
@@ -84,15 +89,27 @@ impl Monitor {
     }
 
     pub async fn run(self, gateway: Arc<Gateway>, queues: Queues, cancel: CancellationToken) {
-        let mut all = BTreeMap::new();
+        let (mut all, mut stalls) = (BTreeMap::new(), Stalls::default());
         while let Some(statuses) = cancel.run_until_cancelled(queues.local_status()).await {
             let held =
                 statuses.iter().filter_map(|(topic, record, status)| holds::find(&gateway, topic, record, status));
             let held: BTreeMap<_, _> = held.map(|finding| (finding.subject.clone(), finding)).collect();
             gateway.telemetry.board.look("holds", held.into_values().take(FINDINGS_MAX).collect::<Vec<_>>());
+            let pending = statuses.iter().flat_map(|(topic, record, status)| {
+                let subject = move || format!("{topic}/{}", record.name.escape_debug());
+                status.pending.iter().map(move |pending| (subject(), status.partition, pending.clone()))
+            });
+            let unloaded = queues.unloaded().into_iter().map(|(topic, partition, cause)| {
+                (topic, partition, Pending { work: "subscriptions".to_owned(), progress: 0, cause })
+            });
+            let stalled = stalls.look(gateway.clock.now(), gateway.config.stall_timeout.0, pending.chain(unloaded));
+            gateway.telemetry.board.look("forwarding", stalled);
             let statuses =
                 statuses.into_iter().map(|(topic, record, status)| ((topic, record.name.clone()), record.kind, status));
-            all = add_up(&all, statuses, gateway.clock.wall_ms());
+            let totals = add_up(&all, statuses, gateway.clock.wall_ms());
+            warn_of_seconds(&all, &totals);
+            all = totals;
+            gateway.telemetry.usage.show_backlogs(all.iter().filter_map(backlog).collect());
             let mut sorted: Vec<(&Name, &Totals)> = all.iter().collect();
             sorted.sort_by_key(|(_, totals)| Reverse(totals.oldest_age));
             let limits = &gateway.config.groups.lag_max;
@@ -106,13 +123,33 @@ impl Monitor {
     }
 }
 
+/// Timers are not consumers, so their backlog is not lag.
+fn backlog(((topic, name), totals): (&Name, &Totals)) -> Option<TopicLag> {
+    let [records, ..] = totals.gauges;
+    (totals.kind != SubscriptionKind::Timers).then(|| TopicLag {
+        topic: topic.clone(),
+        records,
+        subscription: name.clone(),
+    })
+}
+
+/// Logs the first such timer of a topic, and again each time their number has grown tenfold.
+fn warn_of_seconds(before: &BTreeMap<Name, Totals>, now: &BTreeMap<Name, Totals>) {
+    let magnitude = |totals: &Totals| totals.counters[IN_SECONDS].checked_ilog10();
+    for (name, totals) in now.iter().filter(|(name, totals)| magnitude(totals) > before.get(*name).and_then(magnitude))
+    {
+        let (topic, records) = (name.0.as_str(), totals.counters[IN_SECONDS]);
+        tracing::warn!(topic, records, "timers are due at once: esker.deliver.at must be in milliseconds, not seconds");
+    }
+}
+
 fn add_up(
     before: &BTreeMap<Name, Totals>,
     statuses: impl Iterator<Item = (Name, SubscriptionKind, Status)>,
     now_ms: i64,
 ) -> BTreeMap<Name, Totals> {
     let mut all: BTreeMap<Name, Totals> = BTreeMap::new();
-    for (name, kind, status) in statuses {
+    for (name, kind, status) in statuses.filter(|((_, name), ..)| !is_redrive_position(name)) {
         let old = before.get(&name);
         let counters = old.map(|old| old.counters).unwrap_or_default();
         let totals = all.entry(name).or_insert_with(|| Totals { kind, counters, ..Totals::default() });
@@ -137,8 +174,8 @@ fn add_up(
 }
 
 fn stuck((topic, name): &Name, totals: &Totals, limits: &BTreeMap<String, Interval>) -> Option<Finding> {
-    // Timers and dead letters are meant to wait.
-    if totals.kind == SubscriptionKind::Timers || name.contains(REDRIVE_INFIX) {
+    // Timers are meant to wait.
+    if totals.kind == SubscriptionKind::Timers {
         return None;
     }
     let configured = limits.get(name).or_else(|| limits.get("*")).map(|limit| limit.0);

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use esker_client::{ErrorCode, Start};
 use esker_kafka::share_fetch::{self, ForgottenTopic, RequestTopic};
 use esker_kafka::{Api, Request, Response, Uuid, code, delete_groups, find_coordinator};
 use esker_metadata_core::{AlterGroup, Setting};
 use esker_types::Quorum;
 use esker_wire::batch::Compression;
 
+use crate::consumers::eventually;
 use crate::kafka_client::{Kafka, batch, produce_of, values};
 use crate::kafka_share_client::*;
 use crate::permissions::kafka::{ask, error_of};
@@ -287,4 +289,34 @@ async fn after_a_move_the_old_leader_names_the_new_one_and_acknowledged_records_
     assert_eq!(partition.current_leader.leader_id, response.node_endpoints[0].node_id);
     let mut other = Member { kafka: Kafka::connect(&setup.world, "gateway-2").await, name: "other", epoch: 0, ..one };
     assert_eq!(acquired(&other.acquire(9).await), [(1, 1, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn native_group_views_agree_with_the_share_apis() {
+    let mut setup = Setup::new().await;
+    setup.produce(&["a", "b", "c"]).await;
+    let mut member = setup.member("m").await;
+    member.acquire(3).await;
+    assert_eq!(member.acknowledge(&[(1, 1, ACCEPT)]).await, None);
+    assert_eq!(setup.position().await, (0, 2));
+    let admin = setup.world.client(&[GATEWAY]).await.admin();
+    let described = admin.describe_group("g").await.expect("described");
+    assert_eq!(admin.group_lag(&described).await.expect("measured")[0].lag(), Some(2));
+    eventually(async || admin.list_groups().await.expect("listed")[0].lag_records == Some(2)).await;
+
+    let plan = admin.plan_offset_reset("g", Start::Latest, &[]).await.expect("planned");
+    admin.apply_offset_reset("g", &plan.moves).await.expect("reset");
+    assert_eq!(setup.position().await, (3, 0));
+    let plan = admin.plan_subscription_reset("t", "g", Start::Earliest, &[]).await.expect("planned");
+    admin.apply_subscription_reset("t", "g", &plan.moves).await.expect("reset");
+    assert_eq!(setup.position().await, (0, 3));
+    assert_eq!(setup.error(1, heartbeat("g", "m", 0, "t")).await, None);
+    let error = admin.apply_offset_reset("g", &plan.moves).await.expect_err("it has a member");
+    assert_eq!(error.code(), Some(ErrorCode::GroupNotEmpty));
+
+    admin.create_subscription("t", "native", Start::Latest, &[]).await.expect("created");
+    let response = ask(&mut setup.kafka, 1, &heartbeat("native", "m", 0, "t")).await;
+    assert!(format!("{response:?}").contains("is a native subscription"), "{response:?}");
+    assert_eq!(error_of(&response), Some(ErrorCode::InconsistentGroupProtocol.kafka()));
+    assert_eq!(admin.list_groups().await.expect("listed").len(), 1);
 }

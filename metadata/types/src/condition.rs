@@ -118,9 +118,43 @@ impl fmt::Display for Spoken {
     }
 }
 
+/// Milliseconds since the Unix epoch, displayed as `2026-01-31 12:00:00 UTC`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Utc(pub i64);
+
+impl fmt::Display for Utc {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const DAYS_IN_400_YEARS: i64 = 146_097;
+        let (days, second) = (self.0.div_euclid(86_400_000), self.0.rem_euclid(86_400_000) / 1_000);
+        let (mut year, mut day) = (1970 + 400 * days.div_euclid(DAYS_IN_400_YEARS), days.rem_euclid(DAYS_IN_400_YEARS));
+        let leap_days = |year: i64| i64::from(year % 4 == 0 && (year % 100 != 0 || year % 400 == 0));
+        while day >= 365 + leap_days(year) {
+            (day, year) = (day - 365 - leap_days(year), year + 1);
+        }
+        let (lengths, mut month) = ([31, 28 + leap_days(year), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31], 0);
+        while day >= lengths[month] {
+            (day, month) = (day - lengths[month], month + 1);
+        }
+        let (hour, minute) = (second / 3_600, second / 60 % 60);
+        write!(f, "{year}-{:02}-{:02} {hour:02}:{minute:02}:{:02} UTC", month + 1, day + 1, second % 60)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_timestamp_is_a_date() {
+        for (ms, text) in [
+            (-1, "1969-12-31 23:59:59 UTC"),
+            (951_782_400_000, "2000-02-29 00:00:00 UTC"),
+            (4_107_542_400_000, "2100-03-01 00:00:00 UTC"),
+            (i64::MAX, "292278994-08-17 07:12:55 UTC"),
+        ] {
+            assert_eq!(Utc(ms).to_string(), text);
+        }
+    }
 
     #[test]
     fn a_condition_is_one_line_that_says_what_to_do() {

@@ -33,6 +33,8 @@ pub mod client {
     pub const CALL_SUBSCRIPTION_STATUS: u16 = 195;
     pub const CALL_SKIP_RECORDS: u16 = 196;
     pub const CALL_REDRIVE_RECORDS: u16 = 197;
+    pub const CALL_RESET_SUBSCRIPTION: u16 = 198;
+    pub const CALL_TOPIC_OVERRIDES: u16 = 199;
     pub const CALL_METADATA: u16 = 120;
     pub const CALL_CREATE_TOPIC: u16 = 121;
     pub const CALL_DELETE_TOPIC: u16 = 122;

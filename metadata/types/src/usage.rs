@@ -97,6 +97,9 @@ pub struct TopicLag {
     pub topic: String,
     #[prost(uint64, tag = "2")]
     pub records: u64,
+    /// If set, `records` is this subscription's backlog in the partitions of one gateway.
+    #[prost(string, tag = "3")]
+    pub subscription: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

@@ -22,6 +22,9 @@ pub enum Subscription {
     List {
         /// Topic name [default: all topics]
         topic: Option<String>,
+        /// Include the subscriptions that hold the positions of redrives; --json always does
+        #[arg(long)]
+        internal: bool,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
@@ -78,6 +81,24 @@ pub enum Subscription {
         /// Offset of the record
         #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
         offset: i64,
+    },
+    /// Replay or skip records by moving the subscription's start. Example: esker subscription reset orders/billing --to
+    /// time:-2h
+    Reset {
+        #[command(flatten)]
+        target: Target,
+        /// Start at earliest, latest, offset:N, time:RFC3339 or time:-2h. Earlier records count as acknowledged, and all
+        /// others are delivered again
+        #[arg(long, value_parser = starting_point)]
+        to: Start,
+        /// Partition to reset; repeat the flag for each one [default: all]
+        #[arg(long = "partition", value_name = "PARTITION")]
+        partitions: Vec<u32>,
+        /// Print the new offsets without changing them
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        output: Output,
     },
     /// Delete a subscription and its acknowledgements. Example: esker subscription delete orders/billing
     Delete {

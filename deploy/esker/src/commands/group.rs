@@ -40,20 +40,12 @@ pub async fn run(command: Group) -> Result<()> {
             for (topic, partition) in gone {
                 eprintln!("skipped {topic}/{partition}, which no longer exists");
             }
-            if let Start::Offset(offset) = to {
-                for m in moves.iter().filter(|m| m.to != offset) {
-                    eprintln!(
-                        "{}/{}: offset {offset} is not in the log, {} is the nearest",
-                        m.topic, m.partition, m.to
-                    );
-                }
-            }
             if !dry_run {
                 admin.apply_offset_reset(&group, &moves).await?;
             }
-            show_moves(&moves, output.json);
+            show_moves(&moves, to, output.json);
             let done = if dry_run { "would be set" } else { "set" };
-            eprintln!("{} offsets of group {group} {done}", moves.len());
+            eprintln!("{} of group {group} {done}", text::count(moves.len(), "offset"));
             Ok(())
         }
     }
@@ -117,8 +109,8 @@ fn describe(described: &DescribedGroup, places: &[PartitionLag], json: bool) {
         return;
     }
     let assignor = if described.assignor.is_empty() { "-" } else { &described.assignor };
-    let members = described.members.len();
-    println!("{}: {}, {} protocol, assignor {assignor}, {members} members", group.name, group.state, group.kind);
+    let members = text::count(described.members.len(), "member");
+    println!("{}: {}, {} protocol, assignor {assignor}, {members}", group.name, group.state, group.kind);
     let text = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |n| n.to_string());
     let row = |p: &PartitionLag| {
         vec![
@@ -135,7 +127,12 @@ fn describe(described: &DescribedGroup, places: &[PartitionLag], json: bool) {
     table::print(&["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "MEMBER", "HOST"], &rows);
 }
 
-fn show_moves(moves: &[OffsetChange], json: bool) {
+pub(super) fn show_moves(moves: &[OffsetChange], to: Start, json: bool) {
+    if let Start::Offset(offset) = to {
+        for m in moves.iter().filter(|m| m.to != offset) {
+            eprintln!("{}/{}: offset {offset} is not in the log, {} is the nearest", m.topic, m.partition, m.to);
+        }
+    }
     if json {
         for m in moves {
             println!("{}", json!({ "topic": m.topic, "partition": m.partition, "from": m.from, "to": m.to }));

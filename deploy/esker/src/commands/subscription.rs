@@ -1,13 +1,13 @@
 //! `esker subscription`.
 
 use anyhow::{Context, Result, bail};
-use esker_client::{Admin, Backlog, RedriveOptions};
+use esker_client::{Admin, Backlog, DeadLetters, RedriveOptions};
 use esker_console::text;
-use esker_wire::native::{SubscriptionInfo, SubscriptionPartition};
+use esker_wire::native::{SubscriptionInfo, SubscriptionPartition, is_redrive_position};
 use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value, json};
 
-use super::{connect, parse, table};
+use super::{connect, group, parse, table};
 use crate::args::{Configs, Mode, Subscription, Target};
 
 /// Subscriptions whose backlog is requested at once.
@@ -32,13 +32,17 @@ pub async fn run(command: Subscription) -> Result<()> {
                 );
             }
         }
-        Subscription::List { topic, connect, output } => {
-            list(&connect::connect(&connect).await?.admin(), topic.as_deref(), output.json).await?;
+        Subscription::List { topic, internal, connect, output } => {
+            list(&connect::connect(&connect).await?.admin(), topic.as_deref(), internal, output.json).await?;
         }
         Subscription::Describe { target, output } => {
             let (admin, topic, name) = open(target).await?;
             let info = admin.describe_subscription(&topic, &name).await?;
-            describe(&info, &admin.subscription_status(&topic, &name).await?, output.json);
+            let dead = admin
+                .count_dead_letters(&info)
+                .await
+                .inspect_err(|error| eprintln!("cannot count the dead letters: {error}"));
+            describe(&info, &admin.subscription_status(&topic, &name).await?, dead.ok(), output.json);
         }
         Subscription::Alter { target, configs, reset, all_topics } => {
             let settings = settings(configs)?;
@@ -74,7 +78,10 @@ pub async fn run(command: Subscription) -> Result<()> {
                 false => println!("{} redriven, {} republished", done.redriven, done.republished),
             }
             if done.gone > 0 {
-                bail!("the original records of {} dead letters were deleted: run it again with --republish", done.gone);
+                bail!(
+                    "no original record is left for {}: run it again with --republish",
+                    text::count(done.gone, "dead letter")
+                );
             }
         }
         Subscription::Skip { target, partition, offset } => {
@@ -83,6 +90,16 @@ pub async fn run(command: Subscription) -> Result<()> {
                 bail!("offset {offset} of {topic}/{partition} is already acknowledged in subscription {name}");
             }
             eprintln!("skipped offset {offset} of {topic}/{partition} in subscription {name}");
+        }
+        Subscription::Reset { target, to, partitions, dry_run, output } => {
+            let (admin, topic, name) = open(target).await?;
+            let moves = admin.plan_subscription_reset(&topic, &name, to, &partitions).await?.moves;
+            if !dry_run {
+                admin.apply_subscription_reset(&topic, &name, &moves).await?;
+            }
+            group::show_moves(&moves, to, output.json);
+            let done = if dry_run { "would reset" } else { "reset" };
+            eprintln!("{done} {} of subscription {topic}/{name}", text::count(moves.len(), "partition"));
         }
         Subscription::Delete { target } => {
             let (admin, topic, name) = open(target).await?;
@@ -114,8 +131,9 @@ fn borrowed(settings: &[(String, String)]) -> Vec<(&str, &str)> {
     settings.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect()
 }
 
-async fn list(admin: &Admin, topic: Option<&str>, json: bool) -> Result<()> {
-    let all = admin.list_subscriptions(topic).await.context("cannot list subscriptions")?;
+async fn list(admin: &Admin, topic: Option<&str>, internal: bool, json: bool) -> Result<()> {
+    let mut all = admin.list_subscriptions(topic).await.context("cannot list subscriptions")?;
+    all.retain(|info| json || internal || !is_redrive_position(&info.name));
     let statuses = stream::iter(&all).map(|info| admin.subscription_status(&info.topic, &info.name));
     let statuses: Vec<_> = statuses.buffered(CONCURRENCY).collect().await;
     let mut rows = Vec::new();
@@ -158,12 +176,14 @@ fn age(ms: u64) -> String {
     if ms == 0 { "-".to_owned() } else { text::spoken(ms / 1_000) }
 }
 
-fn describe(info: &SubscriptionInfo, partitions: &[SubscriptionPartition], json: bool) {
+fn describe(info: &SubscriptionInfo, partitions: &[SubscriptionPartition], dead: Option<DeadLetters>, json: bool) {
     let backlog = Backlog::of(partitions);
     if json {
         let mut document = summary(info, backlog);
         let configs = info.settings.iter().map(|setting| (setting.key.clone(), setting.value.as_str().into()));
         document["configs"] = configs.collect::<Map<_, _>>().into();
+        document["dead_letters"] = dead.map(|dead| dead.records).into();
+        document["dead_letters_complete"] = dead.is_some_and(|dead| dead.is_complete).into();
         document["partitions"] = partitions.iter().map(partition).collect();
         println!("{document}");
         return;
@@ -171,6 +191,9 @@ fn describe(info: &SubscriptionInfo, partitions: &[SubscriptionPartition], json:
     let records = backlog.map_or_else(|| "unknown".to_owned(), |backlog| text::count(backlog.records, "record"));
     let name = text::on_a_line(&info.name);
     println!("{}/{name}: {}, {} mode, backlog {records}", info.topic, info.kind, info.mode);
+    if let Some(dead) = dead.filter(|_| !info.dead_letter_topic.is_empty()) {
+        println!("dead letters in {}: {}", info.dead_letter_topic, text::dead_letters(dead));
+    }
     for setting in &info.settings {
         println!("  {}={}", setting.key, text::on_a_line(&setting.value));
     }
@@ -197,7 +220,7 @@ fn why_stuck(topic: &str, partitions: &[SubscriptionPartition], json: bool) {
             continue;
         }
         let (age, detail) = (text::spoken(p.oldest_age_ms / 1_000), text::on_a_line(&p.detail));
-        let oldest = if p.is_available() {
+        let oldest = if p.oldest_age_ms > 0 {
             format!(" (oldest unacked: offset {}, {age})", p.start_offset)
         } else {
             String::new()

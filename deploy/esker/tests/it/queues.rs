@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use esker_bench::cluster::Spec;
 use esker_bench::queue::{Figure, Rig, delay, faults, keys};
-use esker_bench::wait::until;
+use esker_bench::wait::{until, until_ok};
 
 use crate::recover::documents;
 use crate::support::{ESKER, Standalone, refused, with_few_zeros};
@@ -163,4 +163,82 @@ async fn a_redrive_finds_an_original_that_was_undeleted() {
     until("the record is back", || run(broker, "consume t --from earliest --to-end").stdout == b"a\n");
     assert_eq!(ok(broker, "subscription redrive t/w"), "1 redriven, 0 republished\n");
     assert_eq!(ok(broker, "consume t --subscription w --to-end"), "a\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subscription_is_reset_by_its_own_command() {
+    let broker = &Standalone::start(&[]).await;
+    ok(broker, "topic create t --partitions 2");
+    ok(broker, "subscription create t/w");
+    produce(broker, "t --partition 0", "a\nb\nc\n");
+    produce(broker, "t --partition 1", "d\n");
+    refused(run(broker, "subscription skip t/w --partition 0 --offset 2"), 1, &["esker subscription reset"]);
+    refused(run(broker, "group reset-offsets w --to latest --topic t"), 1, &["esker subscription reset t/w"]);
+    refused(run(broker, "subscription reset t/w --to latest --partition 0 --partition 2"), 1, &["t/2"]);
+    assert_eq!(ok(broker, "group list --json"), "");
+    for (to, backlog) in
+        [("latest --dry-run", 4), ("latest", 0), ("time:-1h", 4), ("offset:2 --partition 0", 2), ("offset:2", 1)]
+    {
+        ok(broker, &format!("subscription reset t/w --to {to}"));
+        assert_eq!(documents(ok(broker, "subscription list --json").into_bytes())[0]["backlog"], backlog, "{to}");
+    }
+    assert_eq!(ok(broker, "consume t --subscription w --to-end"), "c\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letters_are_counted_per_subscription_until_they_are_redriven() {
+    let broker = &Standalone::start(&[]).await;
+    let count = |name: &str| {
+        until_ok("a complete count", || {
+            let described =
+                documents(ok(broker, &format!("subscription describe t/{name} --json")).into_bytes()).remove(0);
+            described["dead_letters"]
+                .as_u64()
+                .filter(|_| described["dead_letters_complete"] == true)
+                .ok_or(described.to_string())
+        })
+    };
+    ok(broker, "topic create t");
+    produce(broker, "t", "a\nb\nc\n");
+    for name in ["v", "w"] {
+        ok(broker, &format!("subscription create t/{name} --from earliest"));
+        assert_eq!(count(name), 0);
+        ok(broker, &format!("consume t --subscription {name} --to-end --reject bug"));
+    }
+    ok(broker, "topic delete-records t --partition 0 --before 1");
+    assert_eq!(run(broker, "subscription redrive t/w").status.code(), Some(1));
+    assert_eq!((count("v"), count("w")), (3, 1));
+    let listed =
+        ["subscription list", "subscription list --internal"].map(|line| ok(broker, line).contains(".redrive."));
+    assert_eq!(listed, [false, true]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn blocked_timers_and_dead_letters_raise_a_condition_until_they_move() {
+    let broker = &Standalone::start(&["--set=gateway.stall-timeout=1s"]).await;
+    ok(broker, "topic create out");
+    ok(broker, "topic create later --config esker.forward.to=out");
+    ok(broker, "topic delete out");
+    produce(broker, "later --header esker.deliver.at=1798330857", "due\n");
+    ok(broker, "topic create dead");
+    ok(broker, "topic create t");
+    ok(broker, "subscription create t/w --config errors.deadletterqueue.topic.name=dead");
+    produce(broker, "t", "a\n");
+    ok(broker, "consume t --subscription w --max 1 --reject bug");
+    let stalled = |work: &str, cause: &str| {
+        let conditions = String::from_utf8(run(broker, "cluster check").stdout).expect("text");
+        conditions
+            .lines()
+            .any(|line| line.starts_with("forwarding-stalled") && line.contains(work) && line.contains(cause))
+    };
+    until("timers stall", || stalled("due timers of later/__esker_timers", "\"out\": it does not exist"));
+    until("dead letters stall", || stalled("dead letters of t/w", "errors.deadletterqueue.group.enable=true"));
+    ok(broker, "topic create out");
+    ok(broker, "topic alter dead --config errors.deadletterqueue.group.enable=true");
+    until("both clear", || !stalled("", ""));
+    assert_eq!(
+        ok(broker, "consume out --from earliest --to-end") + &ok(broker, "consume dead --from earliest --to-end"),
+        "due\na\n"
+    );
+    assert_eq!(broker.metric("esker_subscription_timers_in_seconds_total"), Some(1.0));
 }

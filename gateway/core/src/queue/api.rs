@@ -147,7 +147,9 @@ pub enum Refusal {
     /// Only with [`Ack::atomic`]. Kafka's INVALID_RECORD_STATE.
     #[error("offset {0} is not leased to this consumer")]
     NotLeased(Offset),
-    #[error("offset {offset} has not been delivered yet (the next is {next}); reset the subscription to skip ahead")]
+    #[error(
+        "offset {offset} has not been delivered yet (the next is {next}); to skip ahead, run `esker subscription reset`"
+    )]
     NotDelivered { offset: Offset, next: Offset },
     /// Retriable.
     #[error("the subscription would have more than {0} unacked records on this partition; let its consumers catch up")]

@@ -13,6 +13,9 @@ use crate::machine::Seq;
 /// A time that never comes.
 pub const NEVER: i64 = i64::MAX;
 
+/// How much longer a delay can become if the wall clock is wrong.
+const AGES_LAG_MAX_MS: i64 = 30_000;
+
 pub struct Context {
     pub limits: Limits,
     /// A function, not a type parameter: the machine is then compiled once, with this crate's optimisation.
@@ -69,6 +72,12 @@ impl Context {
 
     pub fn holds(&self, rule: Rule) -> bool {
         (self.holds)(rule)
+    }
+
+    /// The time from which a delay counts. `ages` trails the true time by a varying amount, so a delay that began at
+    /// `ages` could end early.
+    pub fn delay_start(&self, ages: i64) -> i64 {
+        self.wall.clamp(ages, ages.saturating_add(AGES_LAG_MAX_MS))
     }
 
     pub fn job(&mut self, owner: &Name) -> JobId {

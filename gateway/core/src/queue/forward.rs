@@ -15,7 +15,7 @@ use super::copies::{self, Outgoing};
 use super::event::{Event, Forwarded, JobId, Purpose, Target};
 use super::scan::{Content, Detail, Piece};
 use super::state::{Intent, State, Write};
-use super::status::{Cause, Counters, Reason};
+use super::status::{Cause, Counters, Pending, Reason};
 use super::unacked::{Entry, Stage, merged, overlaps};
 use super::window::Lane;
 
@@ -108,6 +108,20 @@ impl Forwarder {
     pub fn unavailable(&self) -> Option<Reason> {
         let failed = self.error.clone().map(|(topic, error)| Reason::TargetUnavailable { topic, error });
         failed.or_else(|| self.waiting.clone().map(|(_, reason)| reason))
+    }
+
+    /// Why the record at `offset` cannot be copied.
+    pub fn failure(&self, offset: Offset) -> Option<Reason> {
+        self.unavailable().or_else(|| self.lane.failure(offset))
+    }
+
+    pub fn pending_dead_letters(&self, state: &State) -> Option<Pending> {
+        let first = *state.unacked.rejected.first()?;
+        Some(Pending {
+            work: "dead letters",
+            progress: first,
+            reason: self.failure(first).unwrap_or(Reason::Forwarding),
+        })
     }
 
     pub fn deadline(&self, clock: i64) -> i64 {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use esker_metadata_core::mirror::TimersDone;
 use esker_types::Offset;
+use esker_types::condition::Utc;
 
 use super::api::{Member, Name};
 
@@ -32,6 +33,17 @@ pub struct Status {
     pub counters: Counters,
     /// Only for timers.
     pub done: Option<TimersDone>,
+    pub pending: Vec<Pending>,
+}
+
+/// Work that is due now and needs no consumer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pending {
+    /// What waits, such as `dead letters`.
+    pub work: &'static str,
+    /// The work is stalled for as long as this number stays the same.
+    pub progress: i64,
+    pub reason: Reason,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +73,8 @@ pub struct Counters {
     pub cancelled: u64,
     /// Timers whose record was deleted before it was forwarded.
     pub missing: u64,
+    /// Timers whose delivery time looks like seconds instead of milliseconds.
+    pub in_seconds: u64,
 }
 
 /// Why a record became a dead letter. The numbers are stored.
@@ -216,12 +230,13 @@ impl fmt::Display for Reason {
             Self::Quota => f.write_str("the consumers are throttled by their quota"),
             Self::Standby { active } => write!(f, "consumer {active:?} is the active one"),
             Self::KeyBusy { offset, consumer, until_ms } => {
-                write!(f, "records wait for offset {offset} with the same key, leased to {consumer:?} until {until_ms}")
+                let until = Utc(*until_ms);
+                write!(f, "records wait for offset {offset} with the same key, leased to {consumer:?} until {until}")
             }
             Self::InFlight { offset, consumer, until_ms } => {
-                write!(f, "offset {offset} is leased to {consumer:?} until {until_ms}")
+                write!(f, "offset {offset} is leased to {consumer:?} until {}", Utc(*until_ms))
             }
-            Self::DueAt { offset, at_ms } => write!(f, "offset {offset} is due at {at_ms}"),
+            Self::DueAt { offset, at_ms } => write!(f, "offset {offset} is due at {}", Utc(*at_ms)),
             Self::Limit(Limit::InFlight) => {
                 f.write_str("too many records are in flight; ack them or raise share.partition.max.record.locks")
             }

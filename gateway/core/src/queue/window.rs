@@ -85,6 +85,10 @@ impl Lane {
         }
     }
 
+    pub fn failure(&self, offset: Offset) -> Option<Reason> {
+        self.error.is_some().then(|| self.reason(offset))
+    }
+
     /// When a pause ends.
     pub fn deadline(&self, clock: i64) -> i64 {
         if self.paused_until > clock { self.paused_until } else { NEVER }

@@ -48,8 +48,11 @@ impl Groups {
     /// For lists of topics, and to whoever is to be warned.
     fn tell(&self, lags: &BTreeMap<(String, String), Lag>) {
         let gateway = &self.shared.gateway;
-        let by_topic =
-            lags.iter().map(|((_, topic), lag)| TopicLag { topic: topic.clone(), records: lag.records.unsigned_abs() });
+        let by_topic = lags.iter().map(|((_, topic), lag)| TopicLag {
+            topic: topic.clone(),
+            records: lag.records.unsigned_abs(),
+            subscription: String::new(),
+        });
         gateway.telemetry.usage.show_lags(by_topic.collect());
         gateway.telemetry.board.look("groups", late(lags, &gateway.config.groups.lag_max));
     }

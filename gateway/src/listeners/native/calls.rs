@@ -56,6 +56,7 @@ async fn answer(caller: Caller<'_>, client_id: &str, frame: &Frame) -> Option<Fr
     }
     let answered = match frame.opcode {
         opcode::client::CALL_METADATA => call!(metadata::get),
+        opcode::client::CALL_TOPIC_OVERRIDES => call!(metadata::overrides),
         opcode::client::CALL_COORDINATORS => call!(metadata::coordinators),
         opcode::client::CALL_CREATE_TOPIC => call!(topics::create, client_id, false),
         opcode::client::CALL_VALIDATE_CREATE_TOPIC => call!(topics::create, client_id, true),
@@ -114,6 +115,7 @@ async fn answer(caller: Caller<'_>, client_id: &str, frame: &Frame) -> Option<Fr
         opcode::client::CALL_DELETE_SUBSCRIPTION => call!(subscriptions::delete),
         opcode::client::CALL_SUBSCRIPTION_STATUS => call!(subscriptions::status),
         opcode::client::CALL_SKIP_RECORDS => call!(subscriptions::skip),
+        opcode::client::CALL_RESET_SUBSCRIPTION => call!(subscriptions::reset),
         opcode::client::CALL_REDRIVE_RECORDS => call!(subscriptions::redrive),
         opcode::client::CALL_GROUP_BEAT => call!(members::beat),
         opcode::client::CALL_COMMIT_OFFSETS => call!(members::commit),

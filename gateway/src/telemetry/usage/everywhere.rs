@@ -41,8 +41,10 @@ type Answer = (Instant, Arc<Seen>);
 pub struct Seen {
     pub partitions: BTreeMap<PartitionId, Flow>,
     pub clients: BTreeMap<ClientName, Flow>,
-    /// Records that the slowest group of each topic is behind.
+    /// Records that the slowest group or subscription of each topic is behind.
     pub lags: BTreeMap<String, u64>,
+    /// By topic and subscription.
+    backlogs: BTreeMap<(String, String), u64>,
     /// By name, those that tell nothing left out.
     pub gateways: BTreeMap<String, Flow>,
     /// Gateways that should tell and do not: they don't answer, or are of an older version.
@@ -178,7 +180,12 @@ impl Seen {
                 let whole = self.partitions.entry(PartitionId(of.partition)).or_default();
                 *whole = *whole + of.flow;
             }
-            for of in told.lags {
+            for mut of in told.lags {
+                if !of.subscription.is_empty() {
+                    let backlog = self.backlogs.entry((of.topic.clone(), of.subscription)).or_default();
+                    *backlog = backlog.saturating_add(of.records);
+                    of.records = *backlog;
+                }
                 let most = self.lags.entry(of.topic).or_default();
                 *most = of.records.max(*most);
             }

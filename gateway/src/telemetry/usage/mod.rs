@@ -48,6 +48,10 @@ const ANSWER_BYTES: usize = 512 << 10;
 /// They take half of an answer at most.
 const LAGS_MAX: usize = 1_000;
 
+fn lag_bytes(lag: &TopicLag) -> usize {
+    lag.topic.len() + lag.subscription.len() + 20
+}
+
 const CLIENTS: Family = Family {
     name: "client_bytes",
     help: "Bytes of record batches received from or sent to a client",
@@ -59,6 +63,7 @@ pub struct Usage {
     pub zones: Arc<Zones>,
     /// Of the groups that are coordinated here.
     lags: Mutex<Vec<TopicLag>>,
+    backlogs: Mutex<Vec<TopicLag>>,
     topics: Mutex<Topics>,
     clients: Mutex<Clients>,
 }
@@ -76,8 +81,13 @@ impl Usage {
         let topics = Topics::new(now, view, zones.clone(), billed);
         let ledger = Ledger::new(now, CLIENTS_MAX, ClientName::new("", OTHER));
         let clients = Clients { ledger, bytes: Series::default() };
-        let usage =
-            Arc::new(Self { zones, lags: Mutex::default(), topics: Mutex::new(topics), clients: Mutex::new(clients) });
+        let usage = Arc::new(Self {
+            zones,
+            lags: Mutex::default(),
+            backlogs: Mutex::default(),
+            topics: Mutex::new(topics),
+            clients: Mutex::new(clients),
+        });
         registry.sub_registry_with_prefix("esker").register_collector(Box::new(Told(usage.clone())));
         usage
     }
@@ -115,6 +125,17 @@ impl Usage {
         *self.lags.lock() = lags;
     }
 
+    /// The backlogs of subscriptions in this gateway's partitions. The largest are kept, up to a quarter of a response.
+    pub fn show_backlogs(&self, mut backlogs: Vec<TopicLag>) {
+        backlogs.sort_unstable_by_key(|backlog| std::cmp::Reverse(backlog.records));
+        let mut bytes = 0;
+        backlogs.retain(|backlog| {
+            bytes += lag_bytes(backlog);
+            bytes < ANSWER_BYTES / 4
+        });
+        *self.backlogs.lock() = backlogs;
+    }
+
     /// What topics have consumed here lately.
     pub fn consumed(&self, request: &AskConsumed) -> ToldConsumed {
         self.topics.lock().consumed(Instant::now(), request)
@@ -142,8 +163,12 @@ impl Usage {
         let mut flows: Vec<_> = flows.filter(|of| of.partition > request.after_partition).collect();
         flows.sort_unstable_by_key(|of| of.partition);
         let all = flows.len();
-        let mut lags = if request.after_partition == 0 { self.lags.lock().clone() } else { Vec::new() };
-        lags.retain(|lag| fits(lag.topic.len() + 16));
+        let mut lags = if request.after_partition == 0 {
+            [self.lags.lock().clone(), self.backlogs.lock().clone()].concat()
+        } else {
+            Vec::new()
+        };
+        lags.retain(|lag| fits(lag_bytes(lag)));
         let partitions: Vec<_> = flows.into_iter().take_while(|_| fits(64)).collect();
         ToldUsage { more: partitions.len() < all, partitions, lags, ..ToldUsage::default() }
     }

@@ -144,6 +144,9 @@ fn topic_rows() -> Vec<Row<Frame>> {
             call(op::CALL_PURGE_RECORDS, DeleteRecords { partition: partition(f), before_offset: 1 })
         }),
         row("Alter:Topic Delete:Topic", Topic, |f| call(op::CALL_UNDELETE_RECORDS, UndeleteRecords::new(&f.topic()))),
+        row("DescribeConfigs:Topic", Topic, |f| {
+            call(op::CALL_TOPIC_OVERRIDES, message!(GetTopicOverrides { topic: f.topic() }))
+        }),
         row("Describe:Topic", Topic, |f| call(op::CALL_LIST_DELETIONS, ListDeletions::new(&f.topic(), 0))),
         row("Alter:Topic", Topic, |f| call(op::CALL_ACKNOWLEDGE_DELETIONS, AcknowledgeDeletions::new(&f.topic()))),
     ]
@@ -218,6 +221,10 @@ fn subscription_rows() -> Vec<Row<Frame>> {
         row("Describe:Topic Describe:Group", Subscription, |f| subscription(op::CALL_SUBSCRIPTION_STATUS, f)),
         row("Describe:Topic AlterConfigs:Group", Subscription, |f| subscription(op::CALL_ALTER_SUBSCRIPTION, f)),
         row("Read:Topic Delete:Group", Subscription, |f| subscription(op::CALL_DELETE_SUBSCRIPTION, f)),
+        row("Read:Topic Read:Group", Subscription, |f| {
+            let reset = message!(ResetSubscription { topic: f.topic(), name: f.group(), starts: [(0, 0)].into() });
+            call(op::CALL_RESET_SUBSCRIPTION, reset)
+        }),
         row("Read:Topic Read:Group", Subscription, |f| first_record(op::CALL_SKIP_RECORDS, f)),
         row("Read:Topic Read:Group", Subscription, |f| first_record(op::CALL_REDRIVE_RECORDS, f)),
     ]

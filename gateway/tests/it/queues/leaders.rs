@@ -68,3 +68,23 @@ async fn acks_survive_an_undelete_and_the_last_subscription_takes_the_state_topi
     eventually(async || world.gateways.values().all(|running| running.metrics().contains("esker_queues_partitions 0")))
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reset_reaches_a_connected_consumer_and_the_lag_of_the_topic() {
+    let mut world = World::new(1, SINGLE).await;
+    let client = start_gateways(&mut world, "").await;
+    let admin = client.admin();
+    admin.create_topic(TOPIC, 2, &[]).await.expect("created");
+    for (partition, gateway) in (0..).zip(GATEWAYS) {
+        within(admin.move_partition(TOPIC, partition, gateway)).await.expect("moved");
+        within(crate::world::send(&crate::world::producer(&client), TOPIC, partition, 0..3)).await;
+    }
+    create(&client, Start::Earliest, &[]).await;
+    let mut subscriber = subscribe(&client).await;
+    consume(&mut subscriber, 6).await;
+    let plan = admin.plan_subscription_reset(TOPIC, NAME, Start::Offset(1), &[]).await.expect("planned");
+    admin.apply_subscription_reset(TOPIC, NAME, &plan.moves).await.expect("reset");
+    let by_topic = esker_client::native::UsageBy::Topic;
+    eventually(async || admin.usage(by_topic, false).await.expect("usage").rows[0].lag_records == Some(4)).await;
+    assert_eq!(consume(&mut subscriber, 4).await, ["record 1", "record 1", "record 2", "record 2"]);
+}

@@ -41,7 +41,7 @@ pub struct GroupInfo {
     /// As Kafka calls it: `Empty`, `Stable`, `PreparingRebalance`, `Assigning`, ...
     #[prost(string, tag = "2")]
     pub state: String,
-    /// `classic` or `consumer`: which group protocol its members speak.
+    /// `classic`, `consumer` or `share`: which group protocol its members speak.
     #[prost(string, tag = "3")]
     pub kind: String,
     /// What the members are, `consumer` for consumers; empty for a group that only has offsets.

@@ -85,6 +85,22 @@ pub struct TopicInfo {
     pub error: u32,
 }
 
+/// `CALL_TOPIC_OVERRIDES`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[non_exhaustive]
+pub struct GetTopicOverrides {
+    #[prost(string, tag = "1")]
+    pub topic: String,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[non_exhaustive]
+pub struct TopicOverrides {
+    /// The configs that are set on the topic itself.
+    #[prost(string, repeated, tag = "1")]
+    pub names: Vec<String>,
+}
+
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PartitionInfo {
     #[prost(uint32, tag = "1")]

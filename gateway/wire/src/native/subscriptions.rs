@@ -1,5 +1,7 @@
 //! Calls that manage subscriptions.
 
+use std::collections::BTreeMap;
+
 use super::{KeyValue, Position};
 
 /// The values of the header `esker.dead.cause` in the dead letters of a subscription.
@@ -10,6 +12,13 @@ pub const DEAD_LETTER_TOPIC_ID: &str = "__dlq.errors.esker.topic.id";
 
 /// A redrive reads dead letters through the subscription `NAME.redrive.CAUSE`.
 pub const REDRIVE_INFIX: &str = ".redrive.";
+
+/// Whether a subscription only holds the position of a redrive. Its backlog includes the dead letters of other causes
+/// and subscriptions.
+pub fn is_redrive_position(name: &str) -> bool {
+    let mut causes = name.split(REDRIVE_INFIX).skip(1).filter_map(|rest| rest.split('.').next());
+    causes.any(|cause| DEAD_LETTER_CAUSES.contains(&cause))
+}
 
 /// `CALL_CREATE_SUBSCRIPTION`. If the subscription exists, it changes nothing.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -52,6 +61,20 @@ pub struct AlterSubscription {
     /// Reject a change that can make a subscription of this name on another topic discard records.
     #[prost(bool, tag = "5")]
     pub protect_others: bool,
+}
+
+/// `CALL_RESET_SUBSCRIPTION`: discards the acknowledgements and leases of a native subscription in some partitions.
+/// The response is `Done`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[non_exhaustive]
+pub struct ResetSubscription {
+    #[prost(string, tag = "1")]
+    pub topic: String,
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// The new start offsets, by partition. One outside the log is replaced by the nearest one inside.
+    #[prost(btree_map = "uint32, int64", tag = "3")]
+    pub starts: BTreeMap<u32, i64>,
 }
 
 /// Identifies a subscription. The request of `CALL_DESCRIBE_SUBSCRIPTION` and `CALL_DELETE_SUBSCRIPTION`.

@@ -71,7 +71,7 @@ pub struct UsageRow {
     /// Bytes of a topic in the bucket, as they were before compression there. Most are on bookies too for a while.
     #[prost(uint64, tag = "6")]
     pub object_bytes: u64,
-    /// The lag of the topic's slowest group, in records. None: no group consumes it, or the lag is unknown.
+    /// The lag of the topic's slowest group or subscription, in records. None: it has none, or the lag is unknown.
     #[prost(uint64, optional, tag = "7")]
     pub lag_records: Option<u64>,
 }

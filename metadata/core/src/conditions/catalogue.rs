@@ -42,6 +42,7 @@ pub enum Code {
     MirrorSilent,
     GroupLate,
     SubscriptionStuck,
+    ForwardingStalled,
     RetentionHeld,
     Versions,
 }
@@ -450,6 +451,16 @@ const CATALOGUE: &[Entry] = &[
         // Its limit is a time already.
         begins_after: secs(0),
         ends_after: secs(30),
+    },
+    Entry {
+        code: Code::ForwardingStalled,
+        name: "forwarding-stalled",
+        severity: Warn,
+        title: "Forwarding stalled",
+        harm: "delayed records or dead letters do not reach their topic; they wait in the backlog",
+        next: "Run `esker subscription why-stuck`",
+        begins_after: secs(0),
+        ends_after: secs(3),
     },
     Entry {
         code: Code::RetentionHeld,

@@ -96,6 +96,7 @@ impl Subscription {
             oldest,
             counters: self.counters,
             done: None,
+            pending: self.dead_letters.pending_dead_letters(&self.state).into_iter().collect(),
         }
     }
 

@@ -75,6 +75,41 @@ fn a_retry_topic_counts_attempts_and_ends_in_a_dead_letter() {
 }
 
 #[test]
+fn a_retry_is_not_early_if_the_age_clock_catches_up() {
+    let mut desk = desk(|settings| settings.delays_ms = vec![6_000], Limits::default());
+    desk.machine.tick(Time::ZERO, WALL, WALL - 23);
+    desk.produce([(None, "failed", Vec::new())]);
+    assert_eq!(desk.status().reason.to_string(), "offset 0 is due at 2023-11-14 22:13:26 UTC");
+    desk.machine.tick(Time::ZERO, WALL, WALL);
+    desk.produce([(None, "failed", Vec::new())]);
+    desk.sleep(5_999);
+    assert!(desk.forwarded(Purpose::Timer).is_empty());
+    desk.sleep(1);
+    assert_eq!(desk.forwarded(Purpose::Timer).len(), 2);
+}
+
+#[test]
+fn only_due_work_is_pending_and_it_has_a_cause() {
+    let mut desk = desk(|settings| settings.check_topic = Some("checks".into()), Limits::default());
+    let target = std::mem::replace(&mut desk.target, Err("it is gone".to_owned()));
+    desk.produce([(None, "", headers(&[(DELAY, "500")])), (None, "", headers(&[(PREPARED, "")]))]);
+    assert_eq!(desk.status().pending, []);
+    desk.produce([(None, "", headers(&[(DELAY, "soon")]))]);
+    desk.sleep(60_000);
+    let pending = desk.status().pending;
+    assert_eq!(pending.iter().map(|one| one.work).collect::<Vec<_>>(), ["dead letters", "due timers", "check-backs"]);
+    assert!(pending.iter().all(|one| one.reason.to_string().ends_with("it is gone")), "{pending:?}");
+    desk.target = target;
+    desk.sleep(2_000);
+    assert_eq!(desk.status().pending, []);
+
+    desk.produce([(None, "", headers(&[(DELAY, "500")]))]);
+    desk.bounds.high_watermark += 1;
+    desk.sleep(500);
+    assert_eq!(desk.status().pending[0].reason, Reason::OpenTransaction { offset: 4 });
+}
+
+#[test]
 fn bad_headers_are_refused_at_produce_and_dead_lettered_if_stored() {
     let mut desk = desk(|_| {}, Limits::default());
     for (pairs, expected) in [

@@ -50,6 +50,13 @@ pub enum When {
     },
 }
 
+impl Instruction {
+    /// As milliseconds these times are in 1970. As seconds they are between 2001 and 2286.
+    pub fn looks_like_seconds(&self) -> bool {
+        matches!(self, Self::Schedule(Schedule { when: When::At(1_000_000_000..10_000_000_000), .. }))
+    }
+}
+
 /// Checks the timer headers of a batch that is produced to a timer topic. Decompresses it.
 ///
 /// # Errors

@@ -266,7 +266,7 @@ impl Index {
             if let Content::Timers(records) = &piece.content {
                 let ages = cx.ages.unwrap_or(cx.clock);
                 for (offset, instruction) in records.iter().filter(|(offset, _)| unread.contains(offset)) {
-                    let (decision, entry) = interpret(settings, ages, *offset, instruction);
+                    let (decision, entry) = interpret(cx, settings, ages, *offset, instruction);
                     if let Some((target, decision)) = decision {
                         apply(found, target, decision, ages);
                     }

@@ -12,7 +12,7 @@ use crate::queue::forward::{Forwarder, Source};
 use crate::queue::scan::{Chunk, Content, Detail, Piece};
 use crate::queue::settings::TimerSettings;
 use crate::queue::state::{Decision, State};
-use crate::queue::status::{Cause, Counters, Limit, Reason, Status};
+use crate::queue::status::{Cause, Counters, Limit, Pending, Reason, Status};
 use crate::queue::unacked::{Entry, Stage, Unacked};
 use crate::queue::window::Lane;
 
@@ -160,7 +160,8 @@ impl Timers {
                     if let Some(reason) = self.obstacle(cx) {
                         return Some(reason);
                     }
-                    let (decision, entry) = interpret(&self.settings, ages, *offset, instruction);
+                    self.counters.in_seconds += u64::from(instruction.looks_like_seconds());
+                    let (decision, entry) = interpret(cx, &self.settings, ages, *offset, instruction);
                     if let Some((target, decision)) = decision {
                         self.decide(target, decision, ages);
                     }
@@ -235,6 +236,29 @@ impl Timers {
         }
     }
 
+    fn pending(&self, cx: &Context) -> Vec<Pending> {
+        let Some(ages) = cx.ages.filter(|_| !self.settings.paused) else { return Vec::new() };
+        let (State { unacked, blocks, next, .. }, [timers, checks, dead_letters]) = (&self.state, &self.forwarders);
+        let pending = |work, progress, failure: Option<Reason>| {
+            let reader = (self.reason != Reason::EndOfLog).then(|| self.reason.clone());
+            let reason = failure.or_else(|| self.index.unavailable(cx)).or(reader).unwrap_or(Reason::Forwarding);
+            Pending { work, progress, reason }
+        };
+        let mut all = Vec::from_iter(dead_letters.pending_dead_letters(&self.state));
+        let indexed = blocks.map.values().map(|block| (block.first_due, block.offsets.first));
+        if let Some((_, offset)) = indexed.chain(unacked.due.first().copied()).min().filter(|(at, _)| *at <= ages) {
+            let failure = timers.failure(offset).or_else(|| self.index.lane.failure(offset));
+            all.push(pending("due timers", (self.counters.forwarded + self.counters.missing).cast_signed(), failure));
+        }
+        if let Some(&(_, offset)) = unacked.checks.first().filter(|(at, _)| *at <= ages) {
+            all.push(pending("check-backs", offset, checks.failure(offset)));
+        }
+        if *next < cx.readable(true) {
+            all.push(pending("new timers", *next, None));
+        }
+        all
+    }
+
     pub fn status(&self, cx: &Context) -> Status {
         let State { unacked, blocks, next, .. } = &self.state;
         let waiting = unacked.waiting + blocks.map.values().map(|block| block.records).sum::<u64>();
@@ -262,12 +286,14 @@ impl Timers {
             oldest: soonest,
             counters: self.counters,
             done: Some(self.done(cx)),
+            pending: self.pending(cx),
         }
     }
 }
 
 /// What a record decides about an earlier one, and its own entry.
 pub(super) fn interpret(
+    cx: &Context,
     settings: &TimerSettings,
     ages: i64,
     offset: Offset,
@@ -287,18 +313,18 @@ pub(super) fn interpret(
     let due = match when {
         When::At(at) if !prepared && is_done(at) => return (cancel, None),
         When::At(at) => at,
-        When::After(delay) => ages.saturating_add(delay),
+        When::After(delay) => cx.delay_start(ages).saturating_add(delay),
         When::Default { .. } if settings.delays_ms.is_empty() => ages,
         // Not from the timestamp: a record that is produced again can carry its old one.
         When::Default { attempts } => match settings.delays_ms.get(attempts as usize) {
-            Some(delay) => ages.saturating_add_unsigned(*delay),
+            Some(delay) => cx.delay_start(ages).saturating_add_unsigned(*delay),
             None => {
                 let stage = Stage::Rejected { cause: Cause::DeliveryLimit, message: None };
                 return (cancel, entry(attempts.saturating_add(1).try_into().unwrap_or(u16::MAX), stage));
             }
         },
     };
-    let check = ages + i64::from(settings.check_interval_ms);
+    let check = cx.delay_start(ages) + i64::from(settings.check_interval_ms);
     (cancel, entry(0, if prepared { Stage::Prepared { check, due } } else { Stage::Due(due) }))
 }
 

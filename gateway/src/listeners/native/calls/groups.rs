@@ -1,5 +1,7 @@
 //! Listing, describing, resetting and deleting consumer groups.
 
+use std::time::Duration;
+
 use esker_gateway_core::groups as core;
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
@@ -7,15 +9,19 @@ use esker_wire::native::{
     ASSIGNED_MAX, AssignedTopic, CommittedOffset, DeleteGroup, DescribeGroupRequest, DescribedGroup, Done, GroupInfo,
     GroupMember, ListGroups, ListedGroups, ResetOffsets,
 };
+use futures_util::{StreamExt, stream};
 
 use crate::admin::groups::{self, Member};
-use crate::admin::{Caller, Refusal, offsets};
+use crate::admin::{Caller, Refusal, offsets, share};
 use crate::coordinators::groups::committed;
 
 /// What one answer holds, about: far below what a client takes in one frame.
 const ANSWER_BYTES: usize = 512 << 10;
 /// Bytes of an item beside its texts.
 const ITEM_BYTES: usize = 32;
+/// Share groups whose backlog is requested at once, and the time for all of them.
+const SHARE_GROUPS: usize = 16;
+const SHARE_WAIT: Duration = Duration::from_secs(2);
 
 pub async fn list(caller: Caller<'_>, request: ListGroups) -> Result<ListedGroups, ErrorInfo> {
     // The index of a partition of the internal topic stands for its coordinator.
@@ -43,7 +49,15 @@ pub async fn list(caller: Caller<'_>, request: ListGroups) -> Result<ListedGroup
             lag_seconds: lag.map(|lag| lag.seconds.max(0).cast_unsigned()),
         });
     }
+    let shared = answer.groups.iter_mut().filter(|group| group.kind == "share");
+    let measuring: Vec<_> = shared.map(|group| measure_share_group(caller, group)).collect();
+    // After the timeout, the lag of the remaining groups is unknown.
+    let _ = tokio::time::timeout(SHARE_WAIT, stream::iter(measuring).buffer_unordered(SHARE_GROUPS).count()).await;
     Ok(answer)
+}
+
+async fn measure_share_group(caller: Caller<'_>, group: &mut GroupInfo) {
+    (group.lag_records, group.lag_seconds) = share::lag(caller, &group.name).await.unzip();
 }
 
 pub async fn describe(caller: Caller<'_>, request: DescribeGroupRequest) -> Result<DescribedGroup, ErrorInfo> {
