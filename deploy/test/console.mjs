@@ -1,9 +1,12 @@
 // Looks at the console as people do: `node console.mjs URL CHROMIUM [FOLDER]`. Each page in light and dark, wide and narrow, then with
 // keys alone. FOLDER takes a picture of each. Prints what is wrong, and ends with 1 if anything is.
+import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 
 import { chromium } from "playwright-core";
+
+import { cli, compareWithCli, followLinks, rows } from "./console-views.mjs";
 
 const [url, executablePath, folder] = process.argv.slice(2);
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
@@ -20,7 +23,8 @@ const PAGES = {
   evil: "/topics/evil/messages",
   produce: "/topics/orders/produce",
   settings: "/topics/orders/settings",
-  deletions: "/topics/orders/deletions",
+  deletions: "/topics/texts/deletions",
+  consumers: "/topics/orders/consumers",
   "create-topic": "/create-topic",
   "deleted-topics": "/deleted-topics",
   undelete: "/undelete?name=obsolete&id=0",
@@ -36,6 +40,9 @@ const PAGES = {
   "evil-group": `/group?name=${EVIL}`,
   reset: "/group/reset?name=billing&to=oldest",
   subscriptions: "/subscriptions",
+  subscription: "/subscription?topic=orders&name=shipping",
+  timers: "/subscription?topic=later&name=__esker_timers",
+  "subscription-actions": `/subscription/actions?topic=texts&name=${EVIL}`,
   nodes: "/nodes",
   node: "/node?role=gateway&name=gateway-1",
   costs: "/costs",
@@ -44,6 +51,7 @@ const PAGES = {
   login: "/login",
   "not-there": `/topics/${EVIL}`,
 };
+const FAILING = ["not-there", "search-invalid"];
 
 const wrong = [];
 const tell = (what) => {
@@ -81,9 +89,9 @@ for (const colorScheme of ["light", "dark"]) {
     for (const [name, path] of Object.entries(PAGES)) {
       const at = `${name}, ${colorScheme}, ${width} wide`;
       const response = await page.goto(url + path);
-      if (response.ok() === ["not-there", "search-invalid"].includes(name)) tell(`${at}: status ${response.status()}`);
+      if (response.ok() === FAILING.includes(name)) tell(`${at}: status ${response.status()}`);
       // Folded forms and the first record are checked too.
-      await page.evaluate(() => document.querySelectorAll(".folded, #records li:first-child details").forEach((part) => (part.open = true)));
+      await page.evaluate(() => document.querySelectorAll(".folded, .export, #records li:first-child details").forEach((part) => (part.open = true)));
       if (folder) await page.screenshot({ path: `${folder}/${name}-${colorScheme}-${width}.png`, fullPage: true });
       const excess = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
       if (excess > 0) tell(`${at}: wider than the window by ${excess}`);
@@ -204,7 +212,66 @@ async function forms() {
   }
 }
 
+async function sorting() {
+  await page.goto(`${url}/subscriptions`);
+  for (const [order, expected] of [["descending", ["4,988", "1", "0"]], ["ascending", ["0", "1", "4,988"]]]) {
+    await link("Backlog").click();
+    await shows(`[aria-sort=${order}]`, "Backlog");
+    assert.deepEqual((await rows(page, "subscription", ["Backlog"])).flat(), expected);
+  }
+  await page.goto(url + PAGES.topic);
+  const changed = (await rows(page, "config", ["Config", "Source"])).filter(([, source]) => source !== "default");
+  assert.deepEqual(changed, [["retention.ms", "changed"]]);
+}
+
+async function subscriptions() {
+  const described = (name) => cli("subscription", "describe", `orders/${name}`)[0];
+  await page.goto(url + PAGES.subscription);
+  await shows(".figures li", /Dead letters\s*12\s/);
+  assert.equal(described("shipping").dead_letters, 12);
+  await link("Browse").click();
+  await shows("#progress", "12 matches");
+  await page.goBack();
+  await link("Redrive").click();
+  await button("Redrive dead letters").click();
+  await link("Show the backlog").click();
+  await shows(".figures li", /Dead letters\s*0\s/);
+  await shows(".legend li", "Backlog 5,000");
+
+  await page.goto(url + PAGES.consumers);
+  await page.locator("summary", { hasText: "New subscription" }).click();
+  await field("Name").fill("audit");
+  await field("Start at").fill("oldest");
+  await field("Mode").selectOption("key");
+  await button("Create subscription").click();
+  await link("Actions").click();
+  await field("Partition").fill("0");
+  await field("Offset").fill("0");
+  await button("Skip record").click();
+  await shows(".notice.good", "is skipped");
+  await field("Reset to").fill("10");
+  await field("Partitions").fill("1-2");
+  await button("Show what would change").click();
+  await shows("tbody", "10 skipped");
+  await picture("subscription-reset");
+  const { backlog, mode } = described("audit");
+  assert.deepEqual([backlog, mode], [4_999, "key"]);
+  await button("Reset subscription").click();
+  await shows(".figures li", /Backlog\s*4,979/);
+  await link("Actions").click();
+  await page.getByRole("checkbox", { name: "cannot be undone" }).check();
+  await button("Delete subscription").click();
+  await shows("#list", "3 subscriptions");
+}
+
 try {
+  await page.goto(`${url}/login`);
+  const opened = await followLinks(page, Object.entries(PAGES).filter(([name]) => !FAILING.includes(name)).map(([, path]) => path));
+  await sorting();
+  await subscriptions();
+  await compareWithCli(page, url);
+  console.log(`  links lead to ${opened} pages, and the figures are the CLI's`);
+
   await page.goto(url);
   await press("Topics");
   await press("orders");

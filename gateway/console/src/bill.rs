@@ -2,11 +2,24 @@
 
 use std::time::Duration;
 
-use esker_client::native::{Amounts, Bill, BillRow};
+use esker_client::native::{Amounts, Bill, BillRow, GROUP_TOPIC, TRANSACTION_TOPIC};
 use esker_types::condition::Spoken;
 use serde_json::{Value, json};
 
 use crate::text;
+
+pub const INTERNAL: &str = "(internal topics)";
+
+/// Why sizes differ from those in the list of topics.
+pub const SIZES: &str = "Disks count all replicas, and the bucket counts objects after compression. The list of topics counts one replica, as produced.";
+
+/// Replaces the rows of Esker's own topics with their sum, and sorts the bill.
+pub fn merge_internal(bill: &mut Bill) {
+    let is_internal = |name: &str| name.starts_with("__esker_") || name == GROUP_TOPIC || name == TRANSACTION_TOPIC;
+    let sum = bill.rows.extract_if(.., |row| is_internal(&row.topic)).map(|row| row.amounts).reduce(|a, b| a + b);
+    bill.rows.extend(sum.map(|amounts| BillRow { topic: INTERNAL.to_owned(), amounts }));
+    sort(bill);
+}
 
 /// The dearest first; without prices the largest.
 pub fn sort(bill: &mut Bill) {

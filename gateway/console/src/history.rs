@@ -3,11 +3,14 @@
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
-use esker_client::Admin;
-use esker_client::native::UsageBy;
+use esker_client::native::{SubscriptionName, UsageBy};
+use esker_client::{Admin, Backlog};
 use parking_lot::Mutex;
+
+use crate::events::now_ms;
+use crate::gather::gather;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The first samples come sooner, so that a new chart shows a line within seconds.
@@ -20,6 +23,7 @@ const LARGEST: usize = 100;
 const WATCHED: usize = 16;
 
 /// Of a topic: bytes per second in and out, and the lag of its slowest group. Of a group: lag in records and seconds.
+/// Of a subscription: the same, and the records in flight.
 pub type Values = [u64; 3];
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -42,6 +46,8 @@ struct State {
     topics: VecDeque<Sample>,
     groups: VecDeque<Sample>,
     watched: VecDeque<u64>,
+    /// Each takes a request of its own, so only those that were shown last are sampled.
+    subscriptions: VecDeque<(SubscriptionName, Vec<(i64, Values)>)>,
     /// When a chart was last shown. None: the sampler is not running.
     shown: Option<Instant>,
 }
@@ -62,6 +68,36 @@ impl History {
             tokio::spawn(sample(Arc::downgrade(self), admin));
         }
         self.series(subject)
+    }
+
+    /// Like [`Self::of`]. The samples end with `current`, so that a chart agrees with the figures beside it.
+    pub fn of_subscription(
+        self: &Arc<Self>,
+        admin: Admin,
+        name: SubscriptionName,
+        current: Option<Backlog>,
+    ) -> Vec<(i64, Values)> {
+        self.of(admin, Subject::Cluster);
+        let all = &mut self.state.lock().subscriptions;
+        let known = all.iter().position(|(other, _)| *other == name).and_then(|at| all.remove(at));
+        let stored = known.map(|(_, samples)| samples).unwrap_or_default();
+        let mut shown = stored.clone();
+        add_backlog(&mut shown, current);
+        all.push_front((name, if stored.is_empty() { shown.clone() } else { stored }));
+        all.truncate(WATCHED);
+        shown
+    }
+
+    async fn sample_subscriptions(&self, admin: &Admin) {
+        let names: Vec<_> = self.state.lock().subscriptions.iter().map(|(name, _)| name.clone()).collect();
+        let requests = names.iter().map(|of| admin.subscription_status(&of.topic, &of.name)).collect();
+        let statuses = gather(requests).await;
+        let all = &mut self.state.lock().subscriptions;
+        for (name, status) in names.iter().zip(statuses) {
+            if let Some((_, samples)) = all.iter_mut().find(|(other, _)| other == name) {
+                add_backlog(samples, status.and_then(|status| Backlog::of(&status.ok()?)));
+            }
+        }
     }
 
     /// Returns whether the sampler has to be started.
@@ -103,6 +139,12 @@ impl History {
     }
 }
 
+fn add_backlog(samples: &mut Vec<(i64, Values)>, backlog: Option<Backlog>) {
+    let now = now_ms();
+    samples.retain(|(at, _)| (1..=KEPT.as_millis() as i64).contains(&now.saturating_sub(*at)));
+    samples.extend(backlog.map(|sum| (now, [sum.records, sum.oldest_age_ms / 1_000, sum.in_flight])));
+}
+
 /// Runs until the session ends or its charts are no longer shown. A failed request leaves a gap.
 async fn sample(history: Weak<History>, admin: Admin) {
     for round in 0.. {
@@ -110,7 +152,7 @@ async fn sample(history: Weak<History>, admin: Admin) {
         let groups = admin.list_groups().await;
         let usage = admin.usage(UsageBy::Topic, false).await;
         let Some(history) = history.upgrade() else { return };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+        let now = now_ms();
         if let Ok(usage) = usage {
             let rows = usage.rows.iter().map(|row| {
                 let values = [row.flow.bytes_in, row.flow.bytes_out, row.lag_records.unwrap_or(0)];
@@ -127,6 +169,7 @@ async fn sample(history: Weak<History>, admin: Admin) {
             });
             history.add(now, true, rows);
         }
+        history.sample_subscriptions(&admin).await;
         if history.state.lock().shown.take_if(|shown| shown.elapsed() > KEPT).is_some() {
             return;
         }

@@ -15,6 +15,7 @@ mod draw;
 pub mod events;
 mod form;
 mod fresh;
+mod gather;
 mod growth;
 mod guard;
 mod history;
@@ -30,6 +31,7 @@ mod sessions;
 pub mod start;
 pub mod text;
 mod trouble;
+mod xlsx;
 
 pub use caller::AddressProver;
 pub use console::{Console, NoRandomness};

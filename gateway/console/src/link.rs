@@ -4,8 +4,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use esker_client::native::{Bill, ClusterStatus, GroupInfo, TopicInfo, Usage, UsageBy};
-use esker_client::{Client, ClientConfig, Error, ErrorCode, Identity};
+use esker_client::native::{
+    Bill, ClusterStatus, GroupInfo, SubscriptionInfo, SubscriptionName, TopicInfo, Usage, UsageBy,
+};
+use esker_client::{Backlog, Client, ClientConfig, DeadLetters, Error, ErrorCode, Identity};
 use parking_lot::Mutex;
 
 use crate::bill;
@@ -20,6 +22,10 @@ const NO_TOPIC: &str = "__";
 /// See [`Link::glance`]: so long a page waits, and so long the question goes on.
 const GLANCE: Duration = Duration::from_millis(250);
 const LATE: Duration = Duration::from_secs(10);
+/// Counting dead letters reads them, so a count is reused for 100 times its duration, up to this long.
+const COUNT_KEPT: Duration = Duration::from_secs(30);
+
+type Counted = (Instant, SubscriptionName, Result<DeadLetters, String>);
 
 #[derive(Debug)]
 pub struct Link {
@@ -32,6 +38,7 @@ pub struct Link {
     events: Arc<Fresh<Vec<Event>>>,
     growth: Arc<Mutex<Growth>>,
     history: Arc<History>,
+    dead_letters: Mutex<Vec<Counted>>,
 }
 
 /// What the list of topics tells of one.
@@ -58,7 +65,18 @@ impl Link {
             (None, None) => Client::connect(config).await?,
         };
         let (status, topics, groups, usage, bill, events, growth, history) = Default::default();
-        Ok(Self { client, status, topics, groups, usage, bill, events, growth, history })
+        Ok(Self {
+            client,
+            status,
+            topics,
+            groups,
+            usage,
+            bill,
+            events,
+            growth,
+            history,
+            dead_letters: Mutex::default(),
+        })
     }
 
     /// A few seconds old at most.
@@ -131,10 +149,27 @@ impl Link {
         self.history.of(self.client.admin(), subject)
     }
 
+    pub fn backlog_history(&self, of: &SubscriptionInfo, current: Option<Backlog>) -> Vec<(i64, Values)> {
+        self.history.of_subscription(self.client.admin(), SubscriptionName::new(&of.topic, &of.name), current)
+    }
+
+    pub async fn dead_letters(&self, of: &SubscriptionInfo) -> Result<DeadLetters, String> {
+        let (name, began) = (SubscriptionName::new(&of.topic, &of.name), Instant::now());
+        self.dead_letters.lock().retain(|(until, ..)| *until > began);
+        if let Some((.., count)) = self.dead_letters.lock().iter().find(|(_, other, _)| *other == name) {
+            return count.clone();
+        }
+        let count = self.client.admin().count_dead_letters(of).await.map_err(|error| error.to_string());
+        let kept = if count.is_ok() { COUNT_KEPT.min(began.elapsed() * 100) } else { COUNT_KEPT };
+        self.dead_letters.lock().push((began + kept, name, count.clone()));
+        count
+    }
+
     /// Drops the cached lists, after the user has changed what is in them.
     pub fn refresh_lists(&self) {
         self.topics.clear();
         self.groups.clear();
+        self.dead_letters.lock().clear();
     }
 
     /// The login has ended: the cluster lets this user do nothing any more.

@@ -121,7 +121,7 @@ pub fn count(n: impl Number, one: &str) -> String {
 }
 
 /// `12`, or `at least 12` if the count is incomplete.
-pub fn dead_letters(count: DeadLetters) -> String {
+pub fn dead_letters(count: &DeadLetters) -> String {
     format!("{}{}", if count.is_complete { "" } else { "at least " }, number(count.records))
 }
 

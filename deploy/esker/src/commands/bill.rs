@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use esker_client::native::BillRow;
-use esker_console::bill::{document, headline, items, name, sort, total};
+use esker_console::bill::{SIZES, document, headline, items, merge_internal, name, sort, total};
 
 use super::{connect, table, top};
 use crate::args::Connect;
@@ -16,6 +16,7 @@ pub async fn run(connect: &Connect, json: bool) -> Result<()> {
         bill.rows.iter().for_each(|row| println!("{}", document(&bill, row)));
         return Ok(());
     }
+    merge_internal(&mut bill);
     let line = |row: &BillRow| {
         let total = total(&bill, &row.amounts).unwrap_or_else(|| "-".to_owned());
         [name(row).to_owned(), total].into_iter().chain(items(&bill, &row.amounts)).collect()
@@ -23,5 +24,6 @@ pub async fn run(connect: &Connect, json: bool) -> Result<()> {
     println!("{}\n", headline(&bill));
     let lines: Vec<Vec<String>> = bill.rows.iter().map(line).collect();
     table::print(&["TOPIC", "MONTH", "DISKS", "BUCKET", "REQUESTS", "CROSS-ZONE"], &lines);
+    eprintln!("\n{SIZES}");
     Ok(())
 }

@@ -192,7 +192,11 @@ async fn status(connect: &crate::args::Connect, json: bool) -> Result<()> {
     println!("cluster {id}, version {}, revision {}", status.version, status.revision);
     let (topics, partitions) = (table::count(status.topics, "topic"), table::count(status.partitions, "partition"));
     println!("{topics}, {partitions} ({} without a leader)", status.ownerless);
-    println!("{} on bookies, {} in objects", table::bytes(status.bookie_bytes), table::bytes(status.object_bytes));
+    println!(
+        "{} on bookies, {} in objects before compression",
+        table::bytes(status.bookie_bytes),
+        table::bytes(status.object_bytes)
+    );
     let mut rows = Vec::new();
     for m in &status.metadata {
         let state = if m.leader {

@@ -192,7 +192,7 @@ fn describe(info: &SubscriptionInfo, partitions: &[SubscriptionPartition], dead:
     let name = text::on_a_line(&info.name);
     println!("{}/{name}: {}, {} mode, backlog {records}", info.topic, info.kind, info.mode);
     if let Some(dead) = dead.filter(|_| !info.dead_letter_topic.is_empty()) {
-        println!("dead letters in {}: {}", info.dead_letter_topic, text::dead_letters(dead));
+        println!("dead letters in {}: {}", info.dead_letter_topic, text::dead_letters(&dead));
     }
     for setting in &info.settings {
         println!("  {}={}", setting.key, text::on_a_line(&setting.value));

@@ -3,7 +3,7 @@ use std::time::SystemTime;
 use axum::extract::Path;
 use axum::response::Response;
 use esker_client::PartitionLag;
-use esker_client::native::{ClusterStatus, SegmentInfo};
+use esker_client::native::{ClusterStatus, GroupInfo, SegmentInfo};
 use esker_types::{ClusterId, ConditionInfo};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -13,12 +13,14 @@ use crate::caller::Caller;
 use crate::draw::segments::state;
 use crate::events::now_ms;
 use crate::form::Params;
-use crate::pages::{Pager, TOPICS_MAX, find_topics, list_groups};
+use crate::pages::{Pager, TOPICS_MAX, find_groups, find_topics};
 use crate::record;
 use crate::records::{At, RECORDS_MAX, read, whole};
 use crate::segments::newest;
 use crate::start::typed;
 use crate::trouble::Trouble;
+
+const GROUPS_MAX: usize = 50;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -133,13 +135,15 @@ pub async fn groups(caller: Caller, Params(asked): Params<Listed>) -> Result<Res
     if let Some(name) = &asked.name {
         return group(&caller, name).await;
     }
-    let (groups, found, pager) = list_groups(&caller, &asked.q, asked.page).await?;
-    let group = |group: &crate::pages::ListedGroup| {
-        json!({ "group": group.info.name, "state": group.info.state, "protocol": group.info.kind, "members": group.members,
-            "lag": group.lag, "lag_seconds": group.info.lag_seconds })
+    let all = caller.link.groups().await?;
+    let found = find_groups(&all, &asked.q);
+    let pager = Pager::new(asked.page, found.len(), GROUPS_MAX);
+    let group = |group: &&GroupInfo| {
+        json!({ "group": group.name, "state": group.state, "protocol": group.kind, "members": group.members,
+            "lag": group.lag_records, "lag_seconds": group.lag_seconds })
     };
-    let groups: Vec<_> = groups.iter().map(group).collect();
-    Ok(answer(&json!({ "groups": groups, "found": found, "page": pager.page, "pages": pager.pages })))
+    let groups: Vec<_> = pager.cut(&found, GROUPS_MAX).iter().map(group).collect();
+    Ok(answer(&json!({ "groups": groups, "found": found.len(), "page": pager.page, "pages": pager.pages })))
 }
 
 async fn group(caller: &Caller, name: &str) -> Result<Response, Trouble> {

@@ -53,6 +53,7 @@ pub async fn reset(caller: Caller, body: Bytes) -> Result<Response, Trouble> {
     let moves = admin.plan_offset_reset(&group, start, &topics).await?.moves;
     if !dry_run {
         admin.apply_offset_reset(&group, &moves).await?;
+        caller.link.refresh_lists();
     }
     let offsets =
         moves.iter().map(|m| json!({ "topic": m.topic, "partition": m.partition, "from": m.from, "to": m.to }));

@@ -95,6 +95,13 @@ impl Chart {
         ]
     }
 
+    pub fn of_subscription(samples: &[(i64, Values)]) -> Vec<Self> {
+        vec![
+            Self::new("Unacknowledged records", Unit::Records, &[("Backlog", 0), ("In flight", 2)], samples),
+            Self::new("Age of the oldest one", Unit::Seconds, &[("Age", 1)], samples),
+        ]
+    }
+
     pub fn of_group(samples: &[(i64, Values)]) -> Vec<Self> {
         vec![
             Self::new("Lag", Unit::Records, &[("Records", 0)], samples),

@@ -11,7 +11,7 @@ use super::sheet::{Cell, Field, Listing, Panel, Sheet, Table, rejected};
 use super::{render, see_other, tabs};
 use crate::caller::Caller;
 use crate::form::{Form, Params};
-use crate::text::{link, number, second};
+use crate::text::{link, second};
 use crate::trouble::Trouble;
 
 #[derive(Deserialize)]
@@ -33,7 +33,7 @@ pub async fn show(caller: Caller, Params(listing): Params<Listing>) -> Result<Re
         let id = TopicId::from_slice(&topic.id).unwrap_or_default().to_string();
         vec![
             Cell::text(&topic.name),
-            Cell::text(number(topic.partitions)),
+            Cell::number(topic.partitions),
             Cell::text(second(topic.deleted_ms)),
             Cell::text(second(topic.purge_ms)),
             Cell::button("Undelete", topic.name.clone(), Which { name: topic.name, id }.url()),

@@ -57,10 +57,11 @@ async fn sheet(caller: &Caller, topic: &str, listing: &Listing) -> Result<Sheet,
 fn row(entry: &Deletion) -> Vec<Cell> {
     let optional = |text: Option<String>| Cell::text(text.unwrap_or_default());
     let from = entry.undeletable_from.map(|from| format!("from {} ", number(from))).unwrap_or_default();
+    let offsets = entry.partition.map(|_| format!("{} to {}", number(entry.from), number(entry.to.saturating_sub(1))));
     vec![
         Cell::badge(&entry.cause, if entry.unacknowledged { "warn" } else { "" }),
         optional(entry.partition.map(|index| index.to_string())),
-        optional(entry.partition.map(|_| format!("{} to {}", number(entry.from), number(entry.to.saturating_sub(1))))),
+        Cell::ranked(offsets.unwrap_or_default(), entry.from),
         Cell::text(entry.origin()),
         optional((entry.last_ms > 0).then(|| second(entry.last_ms))),
         optional(entry.undeletable_until_ms.map(|until| format!("{from}until {}", second(until)))),

@@ -7,7 +7,8 @@ use esker_client::native::{GroupInfo, GroupMember};
 use esker_client::{OffsetChange, PartitionLag, Start};
 use serde::Deserialize;
 
-use super::sheet::{Panel, Sheet};
+use super::sheet::{Cell, Listing, Panel, Sheet, Table};
+use super::tabs;
 use super::top::Top;
 use super::{render, see_other};
 use crate::caller::Caller;
@@ -18,7 +19,7 @@ use crate::start::typed;
 use crate::text::{link, number};
 use crate::trouble::Trouble;
 
-/// Rows of one page; sums are over all.
+/// Rows of a preview.
 const ROWS_MAX: usize = 500;
 
 #[derive(Deserialize)]
@@ -32,25 +33,36 @@ struct Group {
     top: Top,
     name: String,
     info: GroupInfo,
-    members: Vec<GroupMember>,
-    places: Vec<PartitionLag>,
-    all: usize,
+    members: Table,
+    places: Table,
     /// None: it has not said yet how far it is.
     lag: Option<i64>,
     charts: Vec<Chart>,
 }
 
-pub async fn show(caller: Caller, Params(Which { name }): Params<Which>) -> Result<Response, Trouble> {
+pub async fn show(
+    caller: Caller,
+    Params(Which { name }): Params<Which>,
+    Params(listing): Params<Listing>,
+) -> Result<Response, Trouble> {
     let admin = caller.link.client.admin();
     let described = admin.describe_group(&name).await?;
-    let mut places = admin.group_lag(&described).await?;
-    let (all, lag) = (places.len(), sum(&places));
-    // Whoever is far behind is looked for.
-    places.sort_by_key(|place| std::cmp::Reverse(place.lag()));
-    places.truncate(ROWS_MAX);
-    let (info, members) = (described.group.unwrap_or_default(), described.members);
+    let places = admin.group_lag(&described).await?;
+    let (info, members, lag) = (described.group.unwrap_or_default(), described.members, sum(&places));
+    let url = format!("/group?name={}", link(&name));
+    let columns = [
+        "Partition",
+        "Lag",
+        if info.kind == "share" { "Start offset" } else { "Committed offset" },
+        "End offset",
+        "Consumer",
+    ];
+    let rows = places.iter().map(|place| partition_row(&info, &members, place)).collect();
+    let places = Table::sorted(&url, &listing, "partition", &columns, rows);
+    let rows = members.iter().map(member_row).collect();
+    let members = Table::sorted(&url, &listing, "member", &["Client", "Host", "Partitions", "Id"], rows);
     let charts = Chart::of_group(&caller.link.history(Subject::Group(&name)));
-    render(&Group { top: Top::of(&caller, "groups").await, name, info, members, places, all, lag, charts })
+    render(&Group { top: Top::of(&caller, "groups").await, name, info, members, places, lag, charts })
 }
 
 pub async fn confirm_delete(caller: Caller, Params(Which { name }): Params<Which>) -> Result<Response, Trouble> {
@@ -72,11 +84,25 @@ pub fn sum(places: &[PartitionLag]) -> Option<i64> {
     places.iter().filter_map(PartitionLag::lag).reduce(i64::saturating_add)
 }
 
-impl Group {
-    fn reader(&self, place: &PartitionLag) -> Option<&str> {
-        let member = self.members.get(place.member?)?;
-        Some(member.instance.as_deref().unwrap_or(&member.client_id))
-    }
+fn partition_row(group: &GroupInfo, members: &[GroupMember], place: &PartitionLag) -> Vec<Cell> {
+    let to = match group.kind == "share" {
+        true => tabs::subscription_url(&place.topic, &group.name, ""),
+        false => format!("/topics/{}?partition={}", link(&place.topic), place.partition),
+    };
+    let member = place.member.and_then(|at| members.get(at));
+    vec![
+        Cell { to: place.log.is_some().then_some(to), ..Cell::text(format!("{}/{}", place.topic, place.partition)) },
+        Cell::figure(place.lag(), number),
+        Cell::figure(place.committed.as_ref().map(|at| at.offset), number),
+        place.log.as_ref().map_or_else(|| Cell::ranked("deleted", -1_i64), |log| Cell::number(log.high_watermark)),
+        Cell::text(member.map_or("none", |member| member.instance.as_deref().unwrap_or(&member.client_id))),
+    ]
+}
+
+fn member_row(member: &GroupMember) -> Vec<Cell> {
+    let instance = member.instance.as_ref().map(|instance| format!(" ({instance})")).unwrap_or_default();
+    let client = Cell::text(format!("{}{instance}", member.client_id));
+    vec![client, Cell::text(&member.host), Cell::number(member.assigned_count), Cell::text(&member.id)]
 }
 
 #[derive(Deserialize)]
@@ -111,7 +137,7 @@ impl Preview {
 }
 
 /// What a group has more or less to read after a reset.
-fn change(of: &OffsetChange) -> String {
+pub fn change(of: &OffsetChange) -> String {
     match of.from.map(|from| from.saturating_sub(of.to)) {
         None => "new".to_owned(),
         Some(0) => "unchanged".to_owned(),
@@ -138,7 +164,8 @@ pub async fn reset(caller: Caller, Extension(form): Extension<Form>) -> Result<R
         return Err(Trouble::bad("there is nothing to set"));
     }
     caller.link.client.admin().apply_offset_reset(name, &moves).await?;
-    let said = format!("{} offsets are set. The group's consumers resume from them.", number(moves.len() as u64));
+    caller.link.refresh_lists();
+    let said = "The offsets are set. The group's consumers resume from them.".to_owned();
     let top = Top::of(&caller, "groups").await;
     let back = format!("/group?name={}", link(name));
     render(&Done { top, title: format!("Group {name} is reset"), said, back, word: "Back to the group" })

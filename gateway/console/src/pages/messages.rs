@@ -20,6 +20,7 @@ use crate::start::typed;
 use crate::text::{self, link, moment};
 use crate::trouble::Trouble;
 
+pub mod export;
 mod shown;
 
 use shown::{Shown, View};
@@ -78,6 +79,8 @@ struct List {
     newest_first: bool,
     warnings: Vec<String>,
     summary: String,
+    /// The link to a file with all matches.
+    export: String,
     /// Of a search.
     percent: Option<u64>,
     /// The link to the next step, and its label.
@@ -161,6 +164,10 @@ impl Asked {
 
     /// A link to the same search. It has absolute times, since `-2h` would move between the steps.
     fn link(&self, scan: &Scan, cursor: &Cursor) -> String {
+        format!("{}&cursor={cursor}", self.url("messages", scan))
+    }
+
+    fn url(&self, page: &str, scan: &Scan) -> String {
         let bound = |bound: Option<Start>, typed: &str| match bound {
             Some(Start::TimeMs(ms)) if ms > 0 => moment(ms),
             _ => typed.to_owned(),
@@ -175,11 +182,11 @@ impl Asked {
             ("key", &self.key),
             ("header", &self.header),
         ];
-        let mut url = format!("/topics/{}/messages?order={order}&view={}", link(&scan.topic), self.view.name());
+        let mut url = format!("/topics/{}/{page}?order={order}&view={}", link(&scan.topic), self.view.name());
         for (name, value) in fields.into_iter().filter(|(_, value)| !value.is_empty()) {
             url += &format!("&{name}={}", link(value));
         }
-        format!("{url}&budget={}&cursor={cursor}", self.budget() >> 20)
+        format!("{url}&budget={}", self.budget() >> 20)
     }
 }
 
@@ -189,6 +196,7 @@ impl List {
             records: step.hits.iter().map(|hit| Record::of(hit, asked.view)).collect(),
             newest_first: scan.newest_first,
             warnings: warnings(&step),
+            export: asked.url("export", scan),
             ..Self::default()
         };
         if asked.tail {
@@ -290,9 +298,13 @@ pub async fn bytes(
     let record = found.ok_or_else(|| Trouble::not_found("the record no longer exists"))?;
     let (part, bytes) = if which.key { ("key", &record.key) } else { ("value", &record.value) };
     let bytes = bytes.as_ref().ok_or_else(|| Trouble::not_found(format!("the record has no {part}")))?;
+    let name = format!("{topic}-{}-{}-{part}", which.partition, which.offset);
+    Ok(attachment(&name, "application/octet-stream", bytes.to_vec()))
+}
+
+fn attachment(name: &str, kind: &str, content: Vec<u8>) -> Response {
     // A topic's name has letters, digits and ._- alone; whatever else comes does not reach the header.
-    let name: String = topic.chars().filter(|c| c.is_ascii_alphanumeric() || "._-".contains(*c)).collect();
-    let file = format!("attachment; filename=\"{name}-{}-{}-{part}\"", which.partition, which.offset);
-    let kind = "application/octet-stream".to_owned();
-    Ok(([(header::CONTENT_TYPE, kind), (header::CONTENT_DISPOSITION, file)], bytes.to_vec()).into_response())
+    let name: String = name.chars().filter(|c| c.is_ascii_alphanumeric() || "._-".contains(*c)).collect();
+    let file = format!("attachment; filename=\"{name}\"");
+    ([(header::CONTENT_TYPE, kind.to_owned()), (header::CONTENT_DISPOSITION, file)], content).into_response()
 }

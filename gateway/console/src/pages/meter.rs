@@ -47,7 +47,7 @@ fn lag(groups: &[GroupInfo]) -> Option<Figure> {
     let (seconds, records, name) = known.max()?;
     let value = format!("{}, {}", text::spoken(seconds), text::count(records, "record"));
     Some(Figure {
-        title: "Highest lag",
+        title: "Highest lag of a group",
         value,
         more: format!("group {name}"),
         to: format!("/group?name={}", text::link(name)),

@@ -1,6 +1,7 @@
 //! Pages for people. Only templates make HTML, and whatever they are given stays text.
 
 mod acls;
+mod consumers;
 mod costs;
 mod deleted;
 mod deletions;
@@ -32,11 +33,12 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 
+use self::subscriptions::actions;
 use crate::caller::Callers;
 use crate::text;
 use crate::trouble::{ENDED, Trouble};
 
-pub use groups::{Group as ListedGroup, list as list_groups};
+pub use groups::find as find_groups;
 pub use topics::{TOPICS_MAX, find as find_topics};
 
 const LOGIN: &str = "/login";
@@ -58,12 +60,21 @@ pub fn routes() -> Router<Arc<Callers>> {
         .route("/topics/{topic}/produce", get(produce::show).post(produce::send))
         .route("/topics/{topic}/messages", get(messages::show))
         .route("/topics/{topic}/bytes", get(messages::bytes))
+        .route("/topics/{topic}/export", get(messages::export::download))
+        .route("/topics/{topic}/consumers", get(consumers::show))
         .route("/group/delete", get(group::confirm_delete).post(group::delete))
         .route("/groups", get(groups::show))
         .route("/group", get(group::show))
         .route("/group/reset", get(group::preview).post(group::reset))
         .route("/subscriptions", get(subscriptions::list))
         .route("/subscription", get(subscriptions::show))
+        .route("/create-subscription", get(actions::new).post(actions::create))
+        .route("/subscription/actions", get(actions::show))
+        .route("/subscription/redrive", post(actions::redrive))
+        .route("/subscription/skip", post(actions::skip))
+        .route("/subscription/preview", post(actions::preview))
+        .route("/subscription/reset", post(actions::reset))
+        .route("/subscription/delete", post(actions::delete))
         .route("/nodes", get(watch::nodes))
         .route("/node", get(node::show))
         .route("/costs", get(costs::show))

@@ -30,6 +30,7 @@ struct Picture {
     /// Without Esker's own.
     topics: usize,
     partitions: u64,
+    internal_partitions: u64,
     ownerless: u64,
     bookie_bytes: String,
     object_bytes: String,
@@ -68,6 +69,8 @@ impl Picture {
         // Where bookies let go of as much as they take, the bucket shows that something comes.
         let come = come.filter(|pace| *pace > 0).or(to_bookies.max(to_bucket));
         let (quiet, full) = ("idle".to_owned(), "replicating".to_owned());
+        let internal_partitions =
+            topics.iter().filter(|topic| topic.internal).map(|topic| u64::from(topic.partitions)).sum();
         let topics = topics.iter().filter(|topic| !topic.internal);
         Self {
             gateways: cluster::gateways(status),
@@ -75,6 +78,7 @@ impl Picture {
             metadata: cluster::metadata(status),
             topics: topics.clone().count(),
             partitions: topics.map(|topic| u64::from(topic.partitions)).sum(),
+            internal_partitions,
             ownerless: status.ownerless,
             bookie_bytes: text::bytes(status.bookie_bytes),
             object_bytes: text::bytes(status.object_bytes),

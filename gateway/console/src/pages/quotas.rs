@@ -65,10 +65,12 @@ async fn quotas(caller: &Caller, listing: &Listing) -> Result<Sheet, Trouble> {
     let quotas = caller.link.client.admin().list_quotas().await?;
     let row = |quota: &QuotaInfo| {
         let cell = |(key, ..): (&str, &str, &str)| match rate(quota, key) {
-            Some(rate) if key.ends_with("byte_rate") => Cell::text(format!("{}/s", text::bytes(rate as u64))),
-            Some(rate) if key.ends_with("percentage") => Cell::text(format!("{rate}%")),
-            Some(rate) => Cell::text(format!("{rate}/s")),
-            None => Cell::text(""),
+            Some(rate) if key.ends_with("byte_rate") => {
+                Cell::ranked(format!("{}/s", text::bytes(rate as u64)), rate as u64)
+            }
+            Some(rate) if key.ends_with("percentage") => Cell::ranked(format!("{rate}%"), (rate * 1e3) as u64),
+            Some(rate) => Cell::ranked(format!("{rate}/s"), (rate * 1e3) as u64),
+            None => Cell::ranked("", -1_i64),
         };
         let entity = Entity::of(quota);
         std::iter::once(Cell::link(entity.label(), entity.url())).chain(RATES.map(cell)).collect()

@@ -80,9 +80,13 @@ async fn settings(caller: &Caller, topic: &str) -> Result<Sheet, Trouble> {
     if described.settings.is_empty() {
         sheet = sheet.intro("To see the configs, you need the DescribeConfigs permission on this topic.");
     } else {
+        let overrides = super::topic::overrides(&caller.link.client.admin(), &described).await.unwrap_or_default();
         let fields = described.settings.iter().map(|pair| {
             let field = Field::text(&format!("{CONFIG}{}", pair.key), &pair.key);
-            field.current(&pair.value).hint(meaning(&pair.key, &pair.value))
+            Field {
+                is_changed: overrides.contains(&pair.key),
+                ..field.current(&pair.value).hint(meaning(&pair.key, &pair.value))
+            }
         });
         let intro = "Clear a value to restore its default. Times and sizes accept units, such as 7d or 1GiB. A shorter \
                      retention deletes records: see Deletions.";
@@ -168,7 +172,7 @@ fn partition_count(form: &Form) -> Result<u32, Trouble> {
 }
 
 /// The edited fields, then the lines of "Other configs".
-fn changed_configs(form: &Form) -> Result<Vec<(&str, String)>, Trouble> {
+pub fn changed_configs(form: &Form) -> Result<Vec<(&str, String)>, Trouble> {
     // More than a topic has, and few enough to look each one up.
     let names = form.pairs().filter(|(name, _)| name.starts_with(CONFIG)).take(200);
     let mut changed: Vec<_> =

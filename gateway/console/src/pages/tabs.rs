@@ -11,11 +11,24 @@ pub fn of_topic(topic: &str, current: &str) -> Vec<Tab> {
     let pages = [
         ("Overview", ""),
         ("Messages", "/messages"),
+        ("Consumers", "/consumers"),
         ("Produce", "/produce"),
         ("Deletions", "/deletions"),
         ("Settings", "/settings"),
     ];
     tabs(&format!("/topics/{}", link(topic)), &pages, current)
+}
+
+/// `page` is the end of the path.
+pub fn subscription_url(topic: &str, name: &str, page: &str) -> String {
+    format!("/subscription{page}?topic={}&name={}", link(topic), link(name))
+}
+
+pub fn of_subscription(topic: &str, name: &str, current: &str) -> Vec<Tab> {
+    let pages = [("Overview", ""), ("Actions", "/actions")];
+    pages
+        .map(|(label, page)| Tab { label, to: subscription_url(topic, name, page), is_current: page == current })
+        .into()
 }
 
 pub fn of_topics(current: &str) -> Vec<Tab> {

@@ -8,31 +8,31 @@ use esker_client::native::{
     GatewayInfo, KeyValue, Metadata, MirrorPartition, MirrorTopic, PartitionInfo, SegmentInfo, TopicInfo,
 };
 use esker_client::{Admin, Start};
-use futures_util::{StreamExt, stream};
 use serde::Deserialize;
 
+use super::render;
+use super::sheet::{Cell, Listing, Table};
 use super::tabs::{self, Tab};
 use super::top::Top;
-use super::{Pager, render};
 use crate::caller::Caller;
 use crate::draw::chart::Chart;
 use crate::draw::segments::{Bar, bars};
 use crate::form::{Form, Params};
+use crate::gather::gather;
 use crate::history::Subject;
 use crate::segments::newest;
-use crate::text::{link, number};
+use crate::text::{link, meaning, number};
 use crate::trouble::Trouble;
 
-const PARTITIONS_MAX: usize = 100;
-/// For the ends of one partition: its gateway may be gone, and the rest of the page is of use without them.
+/// For one request to a leader. It may be down, and the rest of the page is useful without it.
 const ENDS: Duration = Duration::from_secs(2);
+const CONFIG_COLUMNS: [&str; 4] = ["Config", "Value", "Source", "Meaning"];
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Asked {
     /// None: the first that holds something.
     partition: Option<u32>,
-    page: usize,
 }
 
 #[derive(Template)]
@@ -42,12 +42,10 @@ struct Topic {
     name: String,
     tabs: Vec<Tab>,
     charts: Vec<Chart>,
-    partitions: u32,
     /// Set if the topic is or was a mirror.
     mirror: Option<Mirror>,
-    settings: Vec<KeyValue>,
-    rows: Vec<Row>,
-    pager: Pager,
+    configs: Table,
+    partitions: Table,
     picked: Picked,
     /// Who could serve the picked partition.
     others: Vec<String>,
@@ -57,14 +55,6 @@ struct Mirror {
     topic: MirrorTopic,
     /// The picked partition, if its leader responds.
     leader: Option<MirrorPartition>,
-}
-
-struct Row {
-    index: u32,
-    owner: Option<String>,
-    /// First offset, and exclusive the last. None: its gateway does not say.
-    ends: Option<(i64, i64)>,
-    segments: u32,
 }
 
 /// The partition whose segments are drawn.
@@ -77,15 +67,18 @@ struct Picked {
     older: bool,
 }
 
-pub async fn show(caller: Caller, Path(name): Path<String>, Params(asked): Params<Asked>) -> Result<Response, Trouble> {
+pub async fn show(
+    caller: Caller,
+    Path(name): Path<String>,
+    Params(asked): Params<Asked>,
+    Params(listing): Params<Listing>,
+) -> Result<Response, Trouble> {
     let admin = caller.link.client.admin();
     let (topic, gateways) = described(&admin, &name).await?;
     let index = asked.partition.unwrap_or(first_filled(&topic));
-    let pager = Pager::new(asked.page.max(1), topic.partitions.len(), PARTITIONS_MAX);
-    let shown = pager.cut(&topic.partitions, PARTITIONS_MAX);
-    let rows: Vec<_> = shown.iter().map(|partition| row(&admin, &name, partition, &gateways)).collect();
-    let (rows, picked, mirror) = tokio::join!(
-        stream::iter(rows).buffered(32).collect(),
+    let (rows, overrides, picked, mirror) = tokio::join!(
+        partition_rows(&admin, &topic, index, &gateways, &listing),
+        overrides(&admin, &topic),
         pick(&admin, &topic, index, &gateways),
         mirror(&admin, &name, index)
     );
@@ -94,22 +87,13 @@ pub async fn show(caller: Caller, Path(name): Path<String>, Params(asked): Param
         |gateway: &&GatewayInfo| gateway.live && !gateway.draining && Some(&gateway.name) != picked.owner.as_ref();
     let others = gateways.iter().filter(could).map(|gateway| gateway.name.clone()).collect();
     let top = Top::of(&caller, "topics").await;
-    let partitions = topic.partition_count;
-    let charts = Chart::of_traffic(&caller.link.history(Subject::Topic(&name)), "Lag of the slowest group");
+    let url = format!("/topics/{}?partition={index}", link(&name));
+    let columns = ["Partition", "Leader", "First offset", "Next offset", "Segments"];
+    let partitions = Table::sorted(&url, &listing, "partition", &columns, rows);
+    let configs = Table::sorted(&url, &listing, "config", &CONFIG_COLUMNS, config_rows(topic.settings, overrides));
+    let charts = Chart::of_traffic(&caller.link.history(Subject::Topic(&name)), "Lag of the slowest consumer");
     let tabs = tabs::of_topic(&name, "");
-    render(&Topic {
-        top,
-        name,
-        tabs,
-        charts,
-        partitions,
-        mirror,
-        settings: topic.settings,
-        rows,
-        pager,
-        picked,
-        others,
-    })
+    render(&Topic { top, name, tabs, charts, partitions, mirror, configs, picked, others })
 }
 
 /// What somebody sees who has chosen no partition.
@@ -131,14 +115,62 @@ fn owner(partition: &PartitionInfo, gateways: &[GatewayInfo]) -> Option<String> 
     gateways.iter().find(|gateway| gateway.id == partition.owner).map(|gateway| gateway.name.clone())
 }
 
-async fn row(admin: &Admin, topic: &str, partition: &PartitionInfo, gateways: &[GatewayInfo]) -> Row {
-    let (index, owner) = (partition.index, owner(partition, gateways));
-    let ends = match owner {
-        Some(_) => tokio::time::timeout(ENDS, admin.list_offsets(topic, index, Start::Latest)).await,
-        None => Ok(Err(esker_client::Error::Closed)),
+async fn partition_rows(
+    admin: &Admin,
+    topic: &TopicInfo,
+    picked: u32,
+    gateways: &[GatewayInfo],
+    listing: &Listing,
+) -> Vec<Vec<Cell>> {
+    let needed = Table::needed(listing, topic.partitions.len());
+    let requests =
+        topic.partitions[needed.clone()].iter().map(|partition| ends(admin, &topic.name, partition)).collect();
+    let all = gather(requests).await;
+    let url = format!("/topics/{}?sort={}&page={}", link(&topic.name), link(&listing.sort), listing.page);
+    let row = |(at, partition): (usize, &PartitionInfo)| {
+        let (first, next) = at.checked_sub(needed.start).and_then(|at| all.get(at)?.flatten()).unzip();
+        let index = partition.index;
+        vec![
+            Cell { is_current: index == picked, ..Cell::link(index.to_string(), format!("{url}&partition={index}")) },
+            owner(partition, gateways).map_or_else(|| Cell::badge("none", "bad"), Cell::text),
+            Cell::figure(first, number),
+            Cell::figure(next, number),
+            Cell::number(partition.segments),
+        ]
     };
-    let ends = ends.ok().and_then(Result::ok).map(|ends| (ends.log_start, ends.high_watermark));
-    Row { index, owner, ends, segments: partition.segments }
+    topic.partitions.iter().enumerate().map(row).collect()
+}
+
+/// The log start and the high watermark.
+async fn ends(admin: &Admin, topic: &str, partition: &PartitionInfo) -> Option<(i64, i64)> {
+    let index = (partition.owner != 0).then_some(partition.index)?;
+    admin.list_offsets(topic, index, Start::Latest).await.ok().map(|ends| (ends.log_start, ends.high_watermark))
+}
+
+/// The configs that are set on the topic. None: the user may not see them, or the gateway is too old.
+pub async fn overrides(admin: &Admin, topic: &TopicInfo) -> Option<Vec<String>> {
+    // A producer without DescribeConfigs sees one config.
+    if topic.settings.len() > 1 { admin.topic_overrides(&topic.name).await.ok() } else { None }
+}
+
+/// The changed configs come first.
+fn config_rows(mut configs: Vec<KeyValue>, overrides: Option<Vec<String>>) -> Vec<Vec<Cell>> {
+    let is_default = |config: &KeyValue| overrides.as_ref().map(|names| !names.contains(&config.key));
+    configs.sort_by_key(is_default);
+    let row = |config: &KeyValue| {
+        let source = match is_default(config) {
+            Some(false) => Cell::badge("changed", "changed"),
+            Some(true) => Cell::text("default"),
+            None => Cell::text(""),
+        };
+        vec![
+            Cell::text(&config.key),
+            Cell::text(&config.value),
+            source,
+            Cell::text(meaning(&config.key, &config.value)),
+        ]
+    };
+    configs.iter().map(row).collect()
 }
 
 async fn mirror(admin: &Admin, name: &str, index: u32) -> Option<Mirror> {
@@ -243,11 +275,9 @@ mod tests {
             name: evil(),
             tabs: tabs::of_topic(&evil(), ""),
             charts: Vec::new(),
-            partitions: 1,
+            partitions: Table::plain("partition", &["Leader"], vec![vec![Cell::link(evil(), evil())]]),
             mirror: Some(Mirror { topic, leader: Some(leader) }),
-            settings: vec![KeyValue::new(evil(), evil())],
-            rows: vec![Row { index: 0, owner: owner.clone(), ends: None, segments: 1 }],
-            pager: Pager::new(1, 1, PARTITIONS_MAX),
+            configs: Table::plain("config", &CONFIG_COLUMNS, config_rows(vec![KeyValue::new(evil(), evil())], None)),
             picked: Picked {
                 index: 0,
                 owner,

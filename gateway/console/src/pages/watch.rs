@@ -5,16 +5,19 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::response::Response;
-use esker_client::native::ClusterStatus;
 use esker_types::ConditionInfo;
 use esker_types::condition::Spoken;
 use serde_json::Value;
 
 use super::render;
+use super::sheet::{Cell, Listing, Table};
 use super::top::Top;
 use crate::caller::Caller;
+use crate::draw::cluster;
 use crate::events::Event;
+use crate::form::Params;
 use crate::records::{At, RECORDS_MAX, read};
+use crate::text;
 use crate::trouble::Trouble;
 
 /// Where gateways write who logged in, who was refused and who changed rights.
@@ -24,12 +27,68 @@ const AUDIT: &str = "__esker_audit";
 #[template(path = "nodes.html")]
 struct Nodes {
     top: Top,
-    status: Arc<ClusterStatus>,
+    gateways: Table,
+    bookies: Table,
+    metadata: Table,
 }
 
-pub async fn nodes(caller: Caller) -> Result<Response, Trouble> {
-    let status = caller.link.status().await?;
-    render(&Nodes { top: Top::of(&caller, "nodes").await, status })
+pub async fn nodes(caller: Caller, Params(listing): Params<Listing>) -> Result<Response, Trouble> {
+    let (status, top) = (caller.link.status().await?, Top::of(&caller, "nodes").await);
+    let name = |role: &str, name: &str| Cell::link(name, format!("/node?role={role}&name={}", text::link(name)));
+    let gateways = status.gateways.iter().map(|g| {
+        vec![
+            name("gateway", &g.name),
+            state(cluster::gateway(g)),
+            Cell::number(g.partitions),
+            Cell::text(g.addresses.join(", ")),
+            Cell::text(&g.kafka),
+            Cell::text(&g.zone),
+        ]
+    });
+    let bookies = status.bookies.iter().map(|b| {
+        let free = (b.disk_total > 0).then(|| b.disk_total.saturating_sub(b.disk_used));
+        vec![
+            name("bookie", &b.name),
+            state(cluster::bookie(b)),
+            Cell::number(b.segments),
+            Cell::figure(free, text::bytes),
+            Cell::figure(b.full_in_seconds, text::spoken),
+            Cell::text(&b.address),
+            Cell::text(&b.zone),
+        ]
+    });
+    let metadata = status.metadata.iter().map(|m| {
+        vec![
+            name("metadata", &m.name),
+            state(cluster::member(m)),
+            Cell::text(if m.voter { "yes" } else { "not yet" }),
+            Cell::text(&m.address),
+        ]
+    });
+    let table = |one: &str, columns: &[&'static str], rows| Table::sorted("/nodes", &listing, one, columns, rows);
+    render(&Nodes {
+        top,
+        gateways: table(
+            "gateway",
+            &["Name", "State", "Partitions", "Address", "Kafka address", "Zone"],
+            gateways.collect(),
+        ),
+        bookies: table(
+            "bookie",
+            &["Name", "State", "Segments", "Free", "Full in", "Address", "Zone"],
+            bookies.collect(),
+        ),
+        metadata: table("metadata node", &["Name", "State", "Voter", "Address"], metadata.collect()),
+    })
+}
+
+fn state((tone, word): (&'static str, &str)) -> Cell {
+    let badge = match tone {
+        "ok" => "good",
+        "page" => "bad",
+        other => other,
+    };
+    Cell::badge(word, badge)
 }
 
 #[derive(Template)]

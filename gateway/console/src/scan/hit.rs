@@ -1,4 +1,4 @@
-use esker_client::{Offset, StoredRecord};
+use esker_client::{Header, Offset, StoredRecord};
 
 /// Bytes that are kept of a key, of a value, and of all headers together. One more than a page shows.
 const KEPT: usize = (16 << 10) + 1;
@@ -46,6 +46,22 @@ impl Hit {
             headers,
             rank: (0, 0),
         }
+    }
+
+    /// None: a part of the record was left out.
+    pub fn into_record(self) -> Option<StoredRecord> {
+        let mut is_whole = self.more_headers == 0;
+        let mut bytes = |part: Part| {
+            is_whole &= part.bytes.len() == part.len;
+            bytes::Bytes::from(part.bytes)
+        };
+        let (key, value) = (self.key.map(&mut bytes), self.value.map(&mut bytes));
+        let headers = self
+            .headers
+            .into_iter()
+            .map(|(key, value)| Header { key: bytes(key), value: value.map(&mut bytes) })
+            .collect();
+        is_whole.then_some(StoredRecord { offset: self.offset, timestamp_ms: self.timestamp_ms, key, value, headers })
     }
 }
 

@@ -102,7 +102,7 @@ fn routes() -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_console_route_needs_exactly_the_acls_of_its_calls() {
-    let rows = [pages(), topic_forms(), security_forms(), api()].into_iter().flatten().collect();
+    let rows = [pages(), topic_forms(), subscription_forms(), security_forms(), api()].into_iter().flatten().collect();
     check::<ConsoleRoutes>(&mut Cluster::start().await, rows, routes()).await;
 }
 
@@ -126,6 +126,7 @@ fn pages() -> Vec<Row<Http>> {
             .shows(|_| "retention.ms".to_owned()),
         row("Alter:Cluster", Topic, |f| post(f, "/topics/{topic}/move", format!("partition=0&to={GATEWAY}"))),
         row("Read:Topic", Topic, |f| get(f, "/topics/{topic}/messages", "")),
+        row("Read:Topic", Topic, |f| get(f, "/topics/{topic}/export", "")),
         row("Read:Topic", Topic, |f| get(f, "/topics/{topic}/bytes", "?partition=0&offset=0")),
         row("Describe:Group|Describe:Cluster", Offsets, |f| get(f, "/groups", "")).shows(Fixture::group),
         row("Describe:Group", Offsets, |f| get(f, "/group", "?name={group}")),
@@ -181,6 +182,37 @@ fn topic_forms() -> Vec<Row<Http>> {
         row("Write:Topic", Topic, |f| post(f, "/topics/{topic}/produce", "value=hello".to_owned())),
         row("", Nothing, |f| get(f, "/group/delete", "?name={group}")),
         row("Delete:Group", Offsets, |f| post_to(f, "/group/delete", "?name={group}", "")),
+    ]
+}
+
+fn subscription(f: &Fixture) -> String {
+    format!("?topic={}&name={}", f.topic(), f.group())
+}
+
+fn subscription_forms() -> Vec<Row<Http>> {
+    use Setup::{Nothing, Offsets, Subscription, Topic};
+    vec![
+        row("Describe:Group Describe:Topic", Subscription, |f| get(f, "/topics/{topic}/consumers", ""))
+            .shows(Fixture::group),
+        row("Describe:Group Describe:Topic", Offsets, |f| get(f, "/topics/{topic}/consumers", ""))
+            .shows(Fixture::group),
+        row("", Nothing, |f| get(f, "/create-subscription", "")),
+        row("Alter:Topic Read:Group", Topic, |f| post(f, "/create-subscription", subscription(f)[1..].to_owned())),
+        row("Describe:Group Describe:Topic", Subscription, |f| get(f, "/subscription/actions", &subscription(f))),
+        row("Describe:Group Describe:Topic", Subscription, |f| {
+            post_to(f, "/subscription/preview", &subscription(f), "to=oldest")
+        }),
+        row("Read:Group Read:Topic", Subscription, |f| post_to(f, "/subscription/reset", &subscription(f), "plan=0:0")),
+        // The record is already acknowledged.
+        row("Read:Group Read:Topic", Subscription, |f| {
+            post_to(f, "/subscription/skip", &subscription(f), "partition=0&offset=0")
+        })
+        .fails_with(400),
+        // The fixture's ACLs do not cover the dead-letter topic.
+        row("", Subscription, |f| post_to(f, "/subscription/redrive", &subscription(f), "")).fails_with(403),
+        row("Delete:Group Read:Topic", Subscription, |f| {
+            post_to(f, "/subscription/delete", &subscription(f), "confirm=on")
+        }),
     ]
 }
 

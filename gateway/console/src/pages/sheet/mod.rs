@@ -40,6 +40,8 @@ pub struct Sheet {
 pub struct Listing {
     pub q: String,
     pub page: usize,
+    /// The label of a column, after a `-` for descending order.
+    pub sort: String,
     /// Set by the redirect after a change. It selects a notice, and is never shown itself.
     pub done: String,
 }
@@ -82,6 +84,10 @@ impl Sheet {
 
     pub fn notice(self, notice: String, label: &'static str, to: String) -> Self {
         Self { notice: Some(notice), notice_link: Some((label, to)), ..self }
+    }
+
+    pub fn problem(self, problem: Option<String>) -> Self {
+        Self { problem, ..self }
     }
 
     pub fn table(self, table: Table) -> Self {

@@ -15,7 +15,7 @@ pub struct Panel {
 
 #[derive(Default)]
 pub struct Field {
-    /// `text`, `password`, `area`, `check`, `select` or `heading`.
+    /// `text`, `password`, `area`, `check`, `select`, `hidden` or `heading`.
     pub kind: &'static str,
     pub name: String,
     pub label: String,
@@ -26,6 +26,8 @@ pub struct Field {
     pub hint: String,
     pub placeholder: &'static str,
     pub is_required: bool,
+    /// A config that does not have its default.
+    pub is_changed: bool,
     /// Value and label.
     pub options: Vec<(&'static str, &'static str)>,
 }
@@ -75,6 +77,10 @@ impl Field {
 
     pub fn text(name: &str, label: &str) -> Self {
         Self::new("text", name, label)
+    }
+
+    pub fn hidden(name: &str, value: String) -> Self {
+        Self::new("hidden", name, "").value(value)
     }
 
     pub fn password(name: &str, label: &str) -> Self {
