@@ -1,5 +1,6 @@
 //! `esker mirror back`: copies what was produced after the promotion to the source, at the same offsets.
 
+mod groups;
 mod partition;
 mod producer;
 
@@ -8,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use esker_client::Held;
-use esker_client::native::MirrorState;
+use esker_client::native::{MirrorChange, MirrorState};
+use esker_gateway_core::mirror::{Command, Step};
 use esker_types::Offset;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -16,17 +18,22 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::continuity::DIVERGED_EARLIER;
-use crate::error::{Error, Result};
-use crate::fence;
+use crate::error::{Error, Result, lacks};
 use crate::membership::Membership;
-use crate::mirror::{Mirror, Progress, Topic, at_source, describe, on_target};
-use crate::promote::changes;
+use crate::mirror::{Mirror, Progress, Topic, at_source, count, describe, on_target};
+use crate::plan::Plan;
 use crate::retry::Retry;
-use crate::source::{Bound, Committed, acl, printable};
+use crate::source::Bound;
+use crate::verify::{Cursor, Pair};
 use partition::Returner;
 
 const TICK: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
+/// Longer than the default timeouts of a session and of a transaction.
+const STALLED_AFTER: Duration = Duration::from_secs(180);
+const FINISHED: &str =
+    "the topics are no longer promoted, so there is nothing to follow; `back --finish` copies the rest";
 /// Partitions that hold a batch for the source at one time.
 const REQUESTS_IN_FLIGHT: usize = 8;
 
@@ -39,77 +46,210 @@ struct Tasks {
     stopped: BTreeMap<(String, u32), String>,
 }
 
+/// Reports what a step waits for, and fails if that stays the same for too long.
+struct Wait {
+    waiting: String,
+    since: Instant,
+    told: Instant,
+}
+
+impl Wait {
+    fn new() -> Self {
+        Self { waiting: String::new(), since: Instant::now(), told: Instant::now() }
+    }
+
+    fn observe(&mut self, waiting: String, progress: Progress<'_>) -> Result<()> {
+        if waiting != self.waiting {
+            (self.waiting, self.since) = (waiting, Instant::now());
+        } else if self.since.elapsed() > STALLED_AFTER {
+            return Err(Error::Rejected(format!(
+                "no progress in {} s of waiting for {waiting}",
+                STALLED_AFTER.as_secs()
+            )));
+        }
+        if self.told.elapsed() >= PROGRESS_INTERVAL {
+            progress(&format!("waiting for {}", self.waiting));
+            self.told = Instant::now();
+        }
+        Ok(())
+    }
+}
+
 impl Mirror {
-    /// Lifts the fence and copies until `cancel`. With `finish` it makes the target's topics read-only, copies the rest and the
-    /// group offsets, and returns.
+    /// Lifts the fence and copies until `cancel`, or until the topics are no longer promoted. With `finish` it first makes
+    /// the target's topics read-only, and returns after it has copied the rest and the group offsets.
     pub async fn back(
         &self,
         patterns: &[String],
         finish: bool,
+        dry_run: bool,
         cancel: &CancellationToken,
         progress: Progress<'_>,
     ) -> Result<()> {
         // Cancel-safe: the checks change nothing.
-        let checked = cancel.run_until_cancelled(self.returnable(patterns, progress)).await;
-        let Some(topics) = checked.filter(|_| !cancel.is_cancelled()).transpose()? else {
+        let planned = cancel.run_until_cancelled(Box::pin(self.plan_back(patterns, finish, progress))).await;
+        let Some(plan) = planned.filter(|_| !cancel.is_cancelled()).transpose()? else {
             return Err(Error::Rejected("interrupted; nothing was changed".to_owned()));
         };
-        if self.lift_fence(&topics).await? {
-            progress(
-                "lifted the fence; no producer may write to these topics at the source until `back --finish` has ended",
-            );
-        }
-        if finish {
-            self.admin().set_mirror(changes(&topics, None, MirrorState::ReadOnly)).await?;
-            progress("the topics are read-only on the target");
-        }
-        let mut membership = Membership::new(self.target.clone(), self.back_group());
-        let mut tasks = Tasks::default();
-        let outcome = self.copy_back(&topics, finish, (&mut membership, &mut tasks), cancel, progress).await;
-        tasks.running.values().for_each(CancellationToken::cancel);
-        while tasks.set.join_next().await.is_some() {}
-        membership.leave().await;
-        match (outcome?, finish) {
-            (true, _) => {
-                // Equal ends do not show who wrote the last records.
-                self.returnable(patterns, &|_| {}).await?;
-                self.return_groups(&topics, false, progress).await
-            }
-            (false, true) => Err(Error::Rejected("interrupted: run `esker mirror back --finish` again".to_owned())),
-            (false, false) => Ok(()),
-        }
+        self.apply(&plan, dry_run, cancel, progress).await
     }
 
-    /// Runs the checks of [`Mirror::back`], and reports what it would change.
-    pub async fn plan_back(&self, patterns: &[String], finish: bool, progress: Progress<'_>) -> Result<()> {
-        let topics = self.returnable(patterns, progress).await?;
-        for acl in self.fence_of(&topics).await? {
-            progress(&format!("would delete an ACL at the source: {}", fence::describe(&acl)));
+    async fn plan_back(&self, patterns: &[String], finish: bool, progress: Progress<'_>) -> Result<Plan> {
+        let mut plan = Plan::new(if finish { Command::Finish } else { Command::Back }, self.select(patterns).await?)?;
+        plan.topics.retain(|topic| finish || topic.state() == MirrorState::Promoted);
+        let topics = plan.topics.clone();
+        if topics.is_empty() {
+            progress(FINISHED);
+            return Ok(plan);
         }
-        let mut ends = self.ends(&topics).await?.into_iter();
+        self.check_target_read(&self.back_group(), topics.iter().map(Topic::name).collect()).await?;
+        plan.add_fence(Step::LiftFence, self.fence_of(&topics).await?);
+        self.check_source_topics(&topics, progress).await?;
+        self.check_returnable(&topics).await?;
+        let ends = self.ends(&topics).await?;
+        self.check_gaps(&topics, &ends, progress).await?;
+        let mut lags = ends.iter().map(|(source, target)| (target - source).max(0));
         for topic in &topics {
-            let offsets: Offset =
-                ends.by_ref().take(topic.partitions() as usize).map(|(source, target)| target - source).sum();
-            progress(&format!("would copy {offsets} offsets of {} to the source", topic.name()));
+            let offsets = count(lags.by_ref().take(topic.partitions() as usize).sum::<Offset>(), "offset");
+            plan.add(Step::ReturnRecords, [format!("copy {offsets} of {} to the source", topic.name())]);
         }
         if finish {
-            self.admin().validate_set_mirror(changes(&topics, None, MirrorState::ReadOnly)).await?;
-            topics.iter().for_each(|topic| progress(&format!("would make {} read-only on the target", topic.name())));
-            self.return_groups(&topics, true, progress).await?;
+            self.admin().validate_set_mirror(plan.enter(None, MirrorState::ReadOnly)).await?;
+            plan.add_for_topics(Step::Enter(MirrorState::ReadOnly), |name| {
+                format!("make {name} read-only on the target")
+            });
+            plan.add(Step::ReturnGroups, self.plan_return_groups(&topics, progress).await?);
+        } else {
+            plan.add(Step::ReturnRecords, ["keep copying until it is stopped, or until `back --finish`".to_owned()]);
+        }
+        progress(
+            "note: without the fence the source accepts producers; start none there until `back --finish` has ended",
+        );
+        Ok(plan)
+    }
+
+    /// Each offset without a committed record needs a marker at the source. `topics` is not empty.
+    async fn check_gaps(&self, topics: &[Topic], ends: &[(Offset, Offset)], progress: Progress<'_>) -> Result<()> {
+        let first = &topics[0].at_source;
+        let obstacle = match Retry::run(&self.source, || self.source.configs_of(first)).await?.is_esker() {
+            true => "the source is an Esker cluster, so use `esker mirror adopt` there",
+            false => match Retry::run(&self.source, || self.source.may_write_markers(first)).await? {
+                Some(true) => return Ok(()),
+                Some(false) => "the mirror's user lacks ClusterAction on the source cluster",
+                None => "the source does not support WriteTxnMarkers",
+            },
+        };
+        let partitions = topics.iter().flat_map(|topic| (0..topic.partitions()).map(move |index| (topic, index)));
+        for ((topic, index), (source, target)) in partitions.zip(ends).filter(|(_, (source, target))| source < target) {
+            let mut cursor = Cursor::of_target(self, &Pair { topic, index, compacted: false }, *source..*target);
+            for offset in *source..*target {
+                if cursor.peek().await? != Some(offset) {
+                    return Err(Error::Rejected(format!(
+                        "cannot copy {}/{index} back: offset {offset} has no committed record and needs a marker, but \
+                         {obstacle}",
+                        topic.name()
+                    )));
+                }
+                cursor.take();
+            }
+        }
+        progress(&format!("warning: a partition will stop at its first transaction or gap: {obstacle}"));
+        Ok(())
+    }
+
+    /// Waits until no leader of the target accepts a record any more (M9).
+    pub(crate) async fn await_last_writes(
+        &self,
+        topics: &[Topic],
+        cancel: &CancellationToken,
+        progress: Progress<'_>,
+    ) -> Result<()> {
+        let mut wait = Wait::new();
+        while let Some(waiting) = self.unsealed(topics).await? {
+            wait.observe(waiting, progress)?;
+            cancel.run_until_cancelled(sleep(TICK)).await.ok_or_else(interrupted)?;
         }
         Ok(())
     }
 
-    /// The topics that match, if the source's log is a prefix of the target's in every partition.
-    async fn returnable(&self, patterns: &[String], progress: Progress<'_>) -> Result<Vec<Topic>> {
-        let topics = self.select(patterns).await?;
-        let layout = self.source.layout();
-        for topic in &topics {
-            let (name, there) =
-                (topic.name(), layout.topics.get(&topic.at_source).map_or(0, |found| found.partitions()));
-            if topic.is_copied() {
-                return Err(Error::Rejected(format!("{name} is not promoted, so the source has all its records")));
+    /// Waits until the lifted fence has reached every leader. Only now can the source confirm the permission to write.
+    pub(crate) async fn await_write_or_undo(&self, plan: &Plan) -> Result<()> {
+        let denied = || async {
+            let mut denied = Vec::new();
+            for leader in self.leaders(&plan.topics)? {
+                denied.extend(self.unwritable(&plan.topics, Some(&leader)).await?);
             }
+            Ok::<_, Error>(denied.pop())
+        };
+        let started = Instant::now();
+        while let Some(name) = Retry::run(&self.source, denied).await? {
+            if started.elapsed() > producer::FENCE_LIFTED_WITHIN {
+                return Err(match self.undo_back(plan).await {
+                    Ok(()) => lacks(&format!("Write on topic {name}, so the changes were undone")),
+                    Err(error) => lacks(&format!("Write on topic {name}, and undoing the changes failed ({error})")),
+                });
+            }
+            sleep(TICK).await;
+        }
+        Ok(())
+    }
+
+    async fn undo_back(&self, plan: &Plan) -> Result<()> {
+        let fence: Vec<_> = plan.fence.iter().rev().cloned().collect();
+        Retry::run(&self.source, || self.source.create_acls(&fence)).await?;
+        if plan.command == Command::Finish {
+            let mut fenced = plan.topics.clone();
+            fenced.retain(|topic| fence.iter().any(|acl| acl.name == topic.at_source));
+            let mut wait = Wait::new();
+            while !Retry::run(&self.source, || self.is_fenced(&fenced)).await? {
+                wait.observe("the fence to reach every leader".to_owned(), &|_| {})?;
+                sleep(TICK).await;
+            }
+            self.check_returnable(&plan.topics).await?;
+            let undo = |at: &Topic| MirrorChange::new(at.name(), &at.on_target.id, MirrorState::ReadOnly, at.state());
+            self.admin().set_mirror(plan.topics.iter().map(undo).collect()).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn return_records(
+        &self,
+        plan: &Plan,
+        cancel: &CancellationToken,
+        progress: Progress<'_>,
+    ) -> Result<()> {
+        let (mut topics, finish) = (plan.topics.clone(), plan.command == Command::Finish);
+        while !topics.is_empty() {
+            let mut membership = Membership::new(self.target.clone(), self.back_group());
+            let mut tasks = Tasks::default();
+            let outcome = self.copy_back(&topics, finish, (&mut membership, &mut tasks), cancel, progress).await;
+            tasks.running.values().for_each(CancellationToken::cancel);
+            while tasks.set.join_next().await.is_some() {}
+            membership.leave().await;
+            match (outcome?, finish) {
+                // Equal ends do not show who wrote the last records.
+                (true, true) => return self.check_returnable(&topics).await,
+                (true, false) => topics = self.still_promoted(&topics).await?,
+                (false, true) => return Err(interrupted()),
+                (false, false) => return Ok(()),
+            }
+        }
+        progress(FINISHED);
+        Ok(())
+    }
+
+    async fn still_promoted(&self, topics: &[Topic]) -> Result<Vec<Topic>> {
+        let mut current = self.topics().await?;
+        current.retain(|now| now.state() == MirrorState::Promoted && topics.iter().any(|topic| topic.is_same(now)));
+        Ok(current)
+    }
+
+    /// Fails unless the source's log is a prefix of the target's in every partition, or continues a read-only one.
+    async fn check_returnable(&self, topics: &[Topic]) -> Result<()> {
+        let layout = self.source.refresh().await?;
+        for topic in topics {
+            topic.check_source(&layout)?;
+            let (name, there) = (topic.name(), layout.topics[&topic.at_source].partitions());
             if !topic.diverged.is_empty() {
                 return Err(Error::Rejected(format!("cannot copy {name} back: {DIVERGED_EARLIER}")));
             }
@@ -124,13 +264,7 @@ impl Mirror {
                 checked.map_err(|error| Error::Rejected(format!("cannot copy {name}/{index} back: {error}")))?;
             }
         }
-        let operations = Retry::run(&self.source, || self.source.cluster_operations()).await?;
-        if !acl::permits(operations, acl::CLUSTER_ACTION) && !acl::permits(operations, acl::ALTER) {
-            progress(
-                "warning: without ClusterAction on the source cluster, a partition stops at its first transaction or gap",
-            );
-        }
-        Ok(topics)
+        Ok(())
     }
 
     /// The high watermark of the source and the last stable offset of the target, for each partition.
@@ -141,7 +275,8 @@ impl Mirror {
         Ok(source.into_iter().zip(target.iter().map(|target| target.last_stable)).collect())
     }
 
-    /// Returns true if `finish` has drained every partition, also those that other processes copy.
+    /// Returns true if `finish` has drained every partition, also those that other processes copy. Without it,
+    /// returns true if the promoted partitions have changed.
     async fn copy_back(
         &self,
         topics: &[Topic],
@@ -154,8 +289,7 @@ impl Mirror {
         let shared: BTreeMap<&str, Arc<Topic>> =
             topics.iter().map(|topic| (topic.name(), Arc::new(topic.clone()))).collect();
         let turns = Arc::new(Semaphore::new(REQUESTS_IN_FLIGHT));
-        progress("copying records to the source");
-        let mut told = Instant::now();
+        let (mut wait, mut listed) = (Wait::new(), Instant::now());
         while !cancel.is_cancelled() {
             while let Some(ended) = tasks.set.try_join_next() {
                 let (key, outcome) = ended.map_err(|error| Error::Rejected(format!("a copy task failed: {error}")))?;
@@ -186,18 +320,20 @@ impl Mirror {
             }
             if finish {
                 let Some(waiting) = self.undrained(topics).await? else { return Ok(true) };
-                if told.elapsed() >= PROGRESS_INTERVAL {
-                    progress(&format!("waiting for {waiting}"));
-                    told = Instant::now();
+                wait.observe(waiting, progress)?;
+            } else if listed.elapsed() >= LIST_INTERVAL {
+                if self.still_promoted(topics).await.is_ok_and(|now| on_target(&now) != on_target(topics)) {
+                    return Ok(true);
                 }
+                listed = Instant::now();
             }
             sleep(TICK).await;
         }
         Ok(false)
     }
 
-    /// What keeps the source from having every record.
-    async fn undrained(&self, topics: &[Topic]) -> Result<Option<String>> {
+    /// Why the target can still grow.
+    async fn unsealed(&self, topics: &[Topic]) -> Result<Option<String>> {
         let partitions = on_target(topics);
         for ((topic, index), one) in partitions.iter().zip(describe(&self.admin(), partitions.clone()).await?) {
             if one.state() != MirrorState::ReadOnly || one.in_flight {
@@ -207,76 +343,24 @@ impl Mirror {
                 return Ok(Some(format!("an open transaction in {topic}/{index} on the target")));
             }
         }
-        let mut ends = partitions.iter().zip(self.ends(topics).await?);
-        // The target has stopped growing, and `back` never takes the source beyond it.
-        if let Some(((topic, index), (source, target))) = ends.clone().find(|(_, (source, target))| source > target) {
-            return Err(Error::Rejected(format!(
-                "the source's {topic}/{index} is at offset {source}, beyond the target's {target}: another producer or a \
-                 transaction marker has written to it; `esker mirror failover` makes the target writable again"
-            )));
+        Ok(None)
+    }
+
+    /// What keeps the source from having every record.
+    async fn undrained(&self, topics: &[Topic]) -> Result<Option<String>> {
+        if let Some(waiting) = self.unsealed(topics).await? {
+            return Ok(Some(waiting));
         }
-        Ok(ends.find(|(_, (source, target))| source != target).map(|((topic, index), (source, target))| {
+        let mut ends = at_source(topics).into_iter().zip(self.ends(topics).await?);
+        Ok(ends.find(|(_, (source, target))| source < target).map(|((topic, index), (source, target))| {
             format!(
-                "the source's {topic}/{index}, which is at offset {source} of {target}; if it does not advance, stop \
-                 the other `esker mirror back` processes"
+                "the source's {topic}/{index}, which is at offset {source} of {target}; an `esker mirror back` that was \
+                 killed keeps its partitions until its session times out"
             )
         }))
     }
+}
 
-    /// Commits the offsets of the target's groups at the source, where they are ahead.
-    async fn return_groups(&self, topics: &[Topic], dry_run: bool, progress: Progress<'_>) -> Result<()> {
-        let (admin, names) = (self.admin(), &self.config.names);
-        let at_source: BTreeMap<&str, &str> =
-            topics.iter().map(|topic| (topic.name(), topic.at_source.as_str())).collect();
-        let mut unmoved = Vec::new();
-        for listed in admin.list_groups().await? {
-            let Some(group) = listed.name.strip_prefix(names.prefix()).filter(|group| names.has_group(group)) else {
-                continue;
-            };
-            let described = match admin.describe_group(&listed.name).await {
-                Err(error) if error.code() == Some(esker_client::ErrorCode::UnknownGroup) => continue,
-                described => described?,
-            };
-            let offsets = described.offsets.into_iter().filter_map(|found| {
-                let topic = (*at_source.get(found.topic.as_str())?).to_owned();
-                Some(((topic, u32::try_from(found.partition).ok()?), (found.offset, found.metadata)))
-            });
-            let offsets: Committed = offsets.collect();
-            if offsets.is_empty() {
-                continue;
-            }
-            let shown = printable(group);
-            if !described.members.is_empty() {
-                unmoved.push(format!("{shown} still has consumers on the target"));
-            }
-            match Retry::run(&self.source, || self.return_group(group, &offsets, dry_run)).await {
-                Ok(0) => {}
-                Ok(count) if dry_run => {
-                    progress(&format!("would commit {count} offsets of group {shown} at the source"))
-                }
-                Ok(count) => progress(&format!("committed {count} offsets of group {shown} at the source")),
-                Err(error) => unmoved.push(format!("{shown}: {error}")),
-            }
-        }
-        match unmoved.is_empty() {
-            true => Ok(()),
-            false => Err(Error::Rejected(format!(
-                "not all groups can move back: {}; stop their consumers, and run `esker mirror back --finish` again",
-                unmoved.join("; ")
-            ))),
-        }
-    }
-
-    /// A group that never moved is ahead at the source, and stays there. Returns the number of committed offsets.
-    async fn return_group(&self, group: &str, offsets: &Committed, dry_run: bool) -> Result<usize> {
-        let mut ahead = offsets.clone();
-        if let Some(found) = self.source.group(group).await? {
-            let (theirs, _) = self.source.committed(&found).await?;
-            ahead.retain(|partition, (offset, _)| theirs.get(partition).is_none_or(|(theirs, _)| *theirs < *offset));
-        }
-        if !ahead.is_empty() && !dry_run {
-            self.source.commit(group, &ahead).await?;
-        }
-        Ok(ahead.len())
-    }
+fn interrupted() -> Error {
+    Error::Rejected("interrupted".to_owned())
 }

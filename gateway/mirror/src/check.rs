@@ -1,21 +1,24 @@
 //! `esker mirror check`: a pre-flight report. It changes nothing in either cluster.
 
 mod access;
+mod grants;
 mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use esker_client::ErrorCode;
-use esker_kafka::metadata;
+use esker_client::native::MirrorState;
 use futures_util::future::join_all;
 use serde::Serialize;
 
 use crate::error::{Error, Result};
-use crate::mirror::Mirror;
+use crate::mirror::{Mirror, count};
 use crate::names::matches;
 use crate::source::{Configs, Layout, acl, printable};
 use crate::sync::{Plan, TopicSync, check_keep_history, forwarding_targets};
 
+/// The subject of the findings that are shell commands.
+pub const GRANT: &str = "grant";
 /// Names in one finding.
 const NAMES_SHOWN: usize = 8;
 /// The highest `message.timestamp.after.max.ms` of the target.
@@ -85,6 +88,8 @@ impl Mirror {
             check.note(Level::Blocker, "target", format!("the user requires Read on the group {}", self.config.group));
         }
         check.access().await;
+        let done = check.grants().await;
+        check.unless(done, Level::Warning, "permissions");
         check.findings
     }
 }
@@ -120,17 +125,11 @@ impl Check<'_> {
     /// Authenticates at every broker, and asks each for the user's permissions.
     async fn brokers(&mut self) {
         let layout = self.layout;
-        let request = metadata::Request {
-            topics: None,
-            allow_auto_topic_creation: false,
-            include_topic_authorized_operations: true,
-            ..Default::default()
-        };
-        let requests = layout.brokers.values().map(|address| self.mirror.source.call(address, request.clone()));
+        let requests = layout.brokers.values().map(|address| self.mirror.source.topic_operations(Some(address)));
         let responses = join_all(requests).await;
         let (mut reached, mut unreadable) = (0, BTreeSet::new());
         for (id, response) in layout.brokers.keys().zip(responses) {
-            match response.map(Layout::new) {
+            match response {
                 Err(error) => self.note(Level::Blocker, "source", format!("broker {id}: {error}")),
                 Ok(seen) => {
                     reached += 1;
@@ -155,7 +154,11 @@ impl Check<'_> {
             ));
         }
         let partitions = self.layout.partitions(topics.iter().copied()).len();
-        self.note(Level::Ok, "topics", format!("{} topics with {partitions} partitions", topics.len()));
+        self.note(
+            Level::Ok,
+            "topics",
+            format!("{} with {}", count(topics.len(), "topic"), count(partitions, "partition")),
+        );
         let unused = mirror
             .config
             .names
@@ -208,6 +211,7 @@ impl Check<'_> {
             let on_target = mirror.config.names.on_target(name);
             if let Some(topic) = mirrors.iter().find(|topic| topic.at_source == *name) {
                 rejected.extend(topic.check_source(self.layout).err().map(|error| error.to_string()));
+                rejected.extend((topic.state() == MirrorState::ReadOnly).then(|| topic.advice()));
                 blocked.extend(check_keep_history(mirror, topic).err().map(|error| error.to_string()));
                 let validated = TopicSync::validate(mirror, name, configs).await;
                 blocked.extend(validated.err().map(|error| format!("{on_target} ({error})")));
@@ -251,12 +255,19 @@ impl Check<'_> {
         if let Some(error) = failure {
             self.note(Level::Blocker, "groups", error.to_string());
         }
+        let what = "no group that the mirror's user may describe matches";
+        self.note_each(Level::Warning, "groups", what, self.mirror.unmatched_groups(&groups));
         let active = groups.iter().filter(|group| group.has_members).count();
-        self.note(Level::Ok, "groups", format!("{} groups, {active} of them with members", groups.len()));
+        self.note(Level::Ok, "groups", format!("{}, {active} of them with members", count(groups.len(), "group")));
         let of_kind = |kind: &'static str| {
             groups.iter().filter(move |group| group.protocol_type == kind).map(|group| &group.name)
         };
-        self.note_each(Level::Warning, "groups", "the state of share groups is not copied", of_kind("share"));
+        self.note_each(
+            Level::Warning,
+            "groups",
+            "promote requires `esker mirror move-group` for the share groups",
+            of_kind("share"),
+        );
         let what = "Esker has no streams group protocol; restart with group.protocol=classic";
         self.note_each(Level::Warning, "groups", what, of_kind("streams"));
     }

@@ -31,6 +31,8 @@ pub struct Config {
     pub keep_acls_of: Vec<String>,
     /// The source's `allow.everyone.if.no.acl.found`, which Kafka does not reveal.
     pub source_allows_everyone: Option<bool>,
+    /// The principal of the mirror in the source's ACLs, if it is known.
+    pub source_principal: Option<String>,
     /// The target keeps records that the source's retention deletes.
     pub keep_history: bool,
     /// 0: unlimited.
@@ -124,6 +126,7 @@ struct File {
     acls: AclMode,
     keep_acls_of: Option<List>,
     source_allows_everyone: Option<bool>,
+    source_principal: Option<String>,
     keep_history: bool,
     bytes_per_second: ByteCount,
     name: Option<String>,
@@ -148,6 +151,17 @@ impl List {
 
 fn split_list(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+}
+
+impl Endpoint {
+    /// None: the broker derives it from a certificate or token, by rules of its own.
+    fn principal(&self) -> Option<String> {
+        match &self.sasl {
+            Some(Sasl::Plain { user, .. } | Sasl::Scram { user, .. }) => Some(format!("User:{user}")),
+            Some(Sasl::OAuth { .. }) => None,
+            None => self.tls.as_ref().is_none_or(|tls| tls.identity.is_none()).then(|| "User:ANONYMOUS".to_owned()),
+        }
+    }
 }
 
 impl Config {
@@ -179,7 +193,11 @@ fn load(path: &Path, overrides: &[String]) -> Result<Config, String> {
     if !(Duration::from_millis(50)..=Duration::from_secs(600)).contains(&sync_interval) {
         return Err("sync-interval must be between 50ms and 10m".to_owned());
     }
+    if file.source_principal.as_ref().is_some_and(|principal| !principal.contains(':')) {
+        return Err("source-principal needs a type, as in User:mirror".to_owned());
+    }
     Ok(Config {
+        source_principal: file.source_principal.or_else(|| source.principal()),
         source,
         group: names.on_target(&format!("esker-mirror-{}", file.name.as_deref().unwrap_or("default"))),
         names,

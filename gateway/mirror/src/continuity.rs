@@ -1,15 +1,16 @@
 //! Whether the source still has the history that the target copied (M6).
 
-use esker_client::native::{MirrorChange, MirrorSource, MirrorState};
-use esker_gateway_core::mirror::{Continuity, continuity};
+use esker_client::native::{MirrorChange, MirrorSource, MirrorState, MirrorTopic};
+use esker_gateway_core::mirror::{Continuity, Stall, continuity};
 use esker_kafka::code;
 use esker_types::{AllRules, Offset};
-use esker_wire::batch::DecodeLimits;
+use esker_wire::batch::{BatchHeader, DecodeLimits};
 
 use crate::diverged::{Diverged, stored};
 use crate::error::{Error, Result};
 use crate::mirror::{Mirror, Topic};
 use crate::source::{Bound, Route, SourceError};
+use crate::verify::{OVERLAP, Pair};
 
 /// Starts every reason that no retry can remove.
 pub const DIVERGED: &str = "the source has diverged";
@@ -56,7 +57,12 @@ impl Mirror {
             found = continuity::<AllRules>(&last, &log, compacted).map_err(damaged)?;
         }
         let diverged = |what: &str| History::Diverged(format!("{DIVERGED}: it has {what} at offset {}", last.offset));
+        let is_marker = |header: &BatchHeader| header.is_control() && header.base_offset == last.offset;
+        let are_markers = is_marker(batch.header()) && BatchHeader::parse(&log.records).is_ok_and(|at| is_marker(&at));
         Ok(match found {
+            Continuity::Different if are_markers && Box::pin(self.ends_alike(topic, route, end)).await? => {
+                History::Continues
+            }
             Continuity::Same => History::Continues,
             Continuity::Removed => History::Unverifiable,
             Continuity::Different => diverged("another record"),
@@ -69,9 +75,31 @@ impl Mirror {
                         OutOfRange::Diverged(reason) => History::Diverged(reason),
                     }
                 }
+                _ if last.offset < log.last_stable => {
+                    let what = Stall::Empty(last.offset).to_string();
+                    return Err(SourceError::rejected(what, code::OFFSET_NOT_AVAILABLE).into());
+                }
                 _ => return Err(not_yet(route).into()),
             },
         })
+    }
+
+    /// Whether both clusters have the same last committed records below `end`. `back` writes markers of its own in the
+    /// place of the target's, so two different markers prove nothing.
+    async fn ends_alike(&self, topic: &str, route: &Route, end: Offset) -> Result<bool> {
+        let mut on_target = MirrorTopic::default();
+        on_target.name = topic.to_owned();
+        let compacted = self.source.configs_of(&route.topic).await?.is_compacted();
+        let topic = Topic::new(&route.topic, on_target);
+        let pair = Pair { topic: &topic, index: route.partition.cast_unsigned(), compacted };
+        let (start, mut width) = (self.common_range(&pair).await?.start.min(end), OVERLAP);
+        loop {
+            let from = end.saturating_sub(width).max(start);
+            match self.compare(&pair, from..end).await? {
+                (0, None) if from > start => width = width.saturating_mul(8),
+                (_, difference) => return Ok(difference.is_none()),
+            }
+        }
     }
 
     /// `topic` as the target has it now. None if it was deleted or has another source.

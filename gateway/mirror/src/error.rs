@@ -21,6 +21,15 @@ pub enum Error {
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
+    /// Whether a user of the mirror lacks a permission.
+    pub(crate) fn is_denied(&self) -> bool {
+        match self {
+            Self::Source(error) => error.is_denied(),
+            Self::Target(error) => error.code() == Some(esker_client::ErrorCode::NotAuthorized),
+            _ => false,
+        }
+    }
+
     /// Whether the operation can succeed later without operator action.
     pub fn retriable(&self) -> bool {
         match self {
@@ -30,4 +39,10 @@ impl Error {
             Self::Read(error) => error.retryable(),
         }
     }
+}
+
+pub fn lacks(permission: &str) -> Error {
+    Error::Rejected(format!(
+        "at the source, the mirror's user lacks {permission}; `esker mirror check` prints the ACLs to add"
+    ))
 }

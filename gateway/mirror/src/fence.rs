@@ -5,11 +5,17 @@
 
 use std::collections::BTreeSet;
 
-use crate::error::{Error, Result};
+use esker_gateway_core::mirror::is_open;
+use esker_types::AllRules;
+
+use crate::error::{Error, Result, lacks};
 use crate::mirror::{Mirror, Topic};
 use crate::retry::Retry;
 use crate::source::{Acl, SECURITY_DISABLED, SourceError, acl};
 
+/// No client can find out whether there are such producers.
+pub const UNBOUND: &str = "the fence does not stop superusers, or identities that ACLs do not apply to, such as IAM roles \
+                           on Amazon MSK: stop those producers first";
 const EVERYONE: &str = "User:*";
 const FENCED_MARKER: &str = "User:esker-mirror-fenced";
 const OPENED_MARKER: &str = "User:esker-mirror-opened";
@@ -41,10 +47,34 @@ pub fn installed(all: &[Acl]) -> Vec<Acl> {
 }
 
 fn has_acl(all: &[Acl], topic: &str) -> bool {
-    all.iter().filter(|acl| acl.resource == acl::TOPIC).any(|acl| match acl.pattern {
-        acl::PREFIXED => topic.starts_with(&acl.name),
-        _ => acl.name == topic || acl.name == "*",
-    })
+    all.iter().any(|acl| acl.covers_topic(topic))
+}
+
+/// Whether `principal` may write to `topic` after the mirror's ACLs are deleted from `all`. None: it depends on a host or
+/// principal that is not known.
+pub fn may_write_without(all: &[Acl], topic: &str, principal: Option<&str>) -> Option<bool> {
+    let covering: Vec<Acl> = all.iter().filter(|acl| acl.covers_topic(topic)).cloned().collect();
+    let own = installed(&covering);
+    let rest: Vec<&Acl> = covering.iter().filter(|acl| !own.contains(acl)).collect();
+    if rest.is_empty() {
+        return Some(own.contains(&opening(topic)[0]));
+    }
+    // The best match: None if no ACL can apply, and false if it is uncertain.
+    let applies = |permission: i8| {
+        let found =
+            rest.iter().filter(|acl| acl.permission == permission && [acl::ALL, acl::WRITE].contains(&acl.operation));
+        let certainty =
+            found.filter_map(|acl| match acl.principal == EVERYONE || principal == Some(acl.principal.as_str()) {
+                true => Some(acl.host == "*"),
+                false => principal.is_none().then_some(false),
+            });
+        certainty.max()
+    };
+    match (applies(acl::ALLOW), applies(acl::DENY)) {
+        (None, _) | (_, Some(true)) => Some(false),
+        (Some(true), None) => Some(true),
+        _ => None,
+    }
 }
 
 impl Mirror {
@@ -55,6 +85,7 @@ impl Mirror {
         };
         let all = match self.source.acls(None).await {
             Err(error) if error.code() == Some(SECURITY_DISABLED) => return Err(unfenceable("it has no authorizer")),
+            Err(error) if error.is_denied() => return Err(unfenceable("the mirror's user lacks Alter on the cluster")),
             Err(error) if !error.retriable() => return Err(unfenceable(&error.to_string())),
             other => other?,
         };
@@ -71,7 +102,7 @@ impl Mirror {
         let mut plan = Vec::new();
         if let Some(bare) = topics.iter().find(|topic| !has_acl(&all, topic))
             && !is_esker
-            && self.allows_everyone(bare, operations).await?
+            && self.allows_everyone(bare).await?
         {
             plan.extend(topics.iter().filter(|topic| !has_acl(&all, topic)).flat_map(|topic| opening(topic)));
         }
@@ -80,35 +111,27 @@ impl Mirror {
     }
 
     /// A wrong "yes" would open `topic`, which has no ACL, to everyone. A wrong "no" would lock out its consumers.
-    async fn allows_everyone(&self, topic: &str, cluster_operations: i32) -> Result<bool> {
-        if let Some(stated) = self.config.source_allows_everyone {
-            return Ok(stated);
+    async fn allows_everyone(&self, topic: &str) -> Result<bool> {
+        let (stated, layout, mut reported) = (self.config.source_allows_everyone, self.source.layout(), Vec::new());
+        for (id, address) in layout.brokers.iter().filter(|_| stated.is_none()) {
+            let configs = self.source.broker_configs(*id, address).await.ok();
+            // Kafka lists the key only if it is set.
+            reported.push(configs.and_then(|configs| match configs.0.get(ALLOW_EVERYONE) {
+                None => Some(false),
+                Some((value, _)) => value.as_ref().map(|value| value.eq_ignore_ascii_case("true")),
+            }));
         }
-        let layout = self.source.layout();
-        if let Some((id, address)) = layout.brokers.first_key_value()
-            && let Ok(configs) = self.source.broker_configs(*id, address).await
-        {
-            match configs.0.get(ALLOW_EVERYONE) {
-                None => return Ok(false),
-                Some((Some(value), _)) => return Ok(value.eq_ignore_ascii_case("true")),
-                // A superuser has every operation. Any other user sees a topic without ACLs only if it is open.
-                Some((None, _)) if !acl::permits(cluster_operations, acl::CLUSTER_ACTION) => return Ok(true),
-                Some((None, _)) => {}
-            }
-        }
-        Err(Error::Rejected(format!(
-            "topic {topic} has no ACL, and the source hides the value of {ALLOW_EVERYONE}: look it up in server.properties, \
-             and add --set source-allows-everyone=true or false"
-        )))
+        is_open::<AllRules>(stated, &reported).ok_or_else(|| {
+            Error::Rejected(format!(
+                "topic {topic} has no ACL, and the source hides the value of {ALLOW_EVERYONE}: look it up in \
+                 server.properties, and add --set source-allows-everyone=true or false"
+            ))
+        })
     }
 
     /// Whether the leaders of all partitions know the fence.
     pub(crate) async fn is_fenced(&self, topics: &[Topic]) -> Result<bool, SourceError> {
-        let (layout, mut leaders) = (self.source.layout(), BTreeSet::new());
-        for (topic, index) in layout.partitions(topics.iter().map(|topic| topic.at_source.as_str())) {
-            leaders.insert(layout.route(&topic, index)?.address);
-        }
-        for address in leaders {
+        for address in self.leaders(topics)? {
             let known: BTreeSet<Acl> = self.source.acls(Some(&address)).await?.into_iter().collect();
             if !topics.iter().all(|topic| known.contains(&denial(&topic.at_source)[1])) {
                 return Ok(false);
@@ -117,47 +140,60 @@ impl Mirror {
         Ok(true)
     }
 
-    /// The mirror's ACLs on `topics` at the source.
-    pub(crate) async fn fence_of(&self, topics: &[Topic]) -> Result<Vec<Acl>> {
-        let all = match Retry::run(&self.source, || self.source.acls(None)).await {
-            // Then the mirror cannot have added any.
-            Err(Error::Source(error))
-                if matches!(
-                    error.code(),
-                    Some(SECURITY_DISABLED | esker_kafka::code::CLUSTER_AUTHORIZATION_FAILED)
-                ) =>
-            {
-                Vec::new()
-            }
-            other => other?,
-        };
-        Ok(installed(&all).into_iter().filter(|acl| topics.iter().any(|topic| topic.at_source == acl.name)).collect())
+    /// The addresses of the source's leaders.
+    pub(crate) fn leaders(&self, topics: &[Topic]) -> Result<BTreeSet<String>, SourceError> {
+        let layout = self.source.layout();
+        let partitions = layout.partitions(topics.iter().map(|topic| topic.at_source.as_str()));
+        partitions.iter().map(|(topic, index)| Ok(layout.route(topic, *index)?.address)).collect()
     }
 
-    /// Returns whether there was a fence.
-    pub(crate) async fn lift_fence(&self, topics: &[Topic]) -> Result<bool> {
-        let acls = self.fence_of(topics).await?;
-        if !acls.is_empty() {
-            Retry::run(&self.source, || self.source.delete_acls(&acls)).await?;
+    /// All ACLs of the source. None: the mirror's user may not list them.
+    pub(crate) async fn source_acls(&self) -> Result<Option<Vec<Acl>>> {
+        match Retry::run(&self.source, || self.source.acls(None)).await {
+            Err(Error::Source(error)) if error.code() == Some(SECURITY_DISABLED) => Ok(Some(Vec::new())),
+            Err(error) if error.is_denied() => Ok(None),
+            listed => listed.map(Some),
         }
-        Ok(!acls.is_empty())
     }
-}
 
-/// For people.
-pub fn describe(acl: &Acl) -> String {
-    let permission = if acl.permission == acl::DENY { "deny" } else { "allow" };
-    let operation = match acl.operation {
-        acl::ALL => "All",
-        acl::WRITE => "Write",
-        _ => "Describe",
-    };
-    format!("{permission} {} {operation} on topic {}", acl.principal, acl.name)
+    /// The mirror's ACLs on `topics` at the source. Fails unless its user may delete them.
+    pub(crate) async fn fence_of(&self, topics: &[Topic]) -> Result<Vec<Acl>> {
+        let Some(all) = self.source_acls().await? else {
+            // A fence applies to the mirror too.
+            return match Retry::run(&self.source, || self.unwritable(topics, None)).await?.first() {
+                None => Ok(Vec::new()),
+                Some(name) => Err(lacks(&format!("Write on topic {name}, or Alter on the cluster to lift a fence"))),
+            };
+        };
+        let mut fence = installed(&all);
+        fence.retain(|acl| topics.iter().any(|topic| topic.at_source == acl.name));
+        if !fence.is_empty()
+            && !acl::permits(Retry::run(&self.source, || self.source.cluster_operations()).await?, acl::ALTER)
+        {
+            return Err(lacks("Alter on the cluster"));
+        }
+        Ok(fence)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn write_is_evaluated_as_if_the_fence_were_lifted() {
+        let may = |more: &[Acl], principal| may_write_without(&[&denial("t"), more].concat(), "t", principal);
+        let (me, grant) = (Some("User:me"), [on("*", acl::ALLOW, "User:me", acl::WRITE)]);
+        assert_eq!([may(&[], me), may(&opening("t"), None)], [Some(false), Some(true)]);
+        assert_eq!(
+            [may(&grant, me), may(&grant, Some("User:you")), may(&grant, None)],
+            [Some(true), Some(false), None]
+        );
+        assert_eq!(may(&[grant[0].clone(), on("*", acl::DENY, EVERYONE, acl::ALL)], me), Some(false));
+        assert_eq!(may(&[Acl { host: "127.0.0.1".to_owned(), ..grant[0].clone() }], me), None);
+        let closed_since = [&opening("t")[..], &[on("t", acl::ALLOW, "User:me", acl::READ)]].concat();
+        assert_eq!(may(&closed_since, me), Some(false));
+    }
 
     #[test]
     fn only_marked_acls_belong_to_the_mirror() {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use esker_client::native::{MirrorPartition, MirrorSource, MirrorState, MirrorTopic};
-use esker_client::{Admin, Client};
+use esker_client::{Admin, Client, ErrorCode};
+use esker_gateway_core::mirror::advice;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::config::Config;
@@ -99,6 +100,15 @@ impl Mirror {
     pub(crate) fn back_group(&self) -> String {
         format!("{}-back", self.config.group)
     }
+
+    /// The target's topics that a `back` process is copying. None: the user may not describe that group.
+    pub(crate) async fn copied_back(&self) -> Option<BTreeSet<String>> {
+        let members = match self.admin().describe_group(&self.back_group()).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownGroup) => Vec::new(),
+            described => described.ok()?.members,
+        };
+        Some(members.into_iter().flat_map(|member| member.assigned).map(|assigned| assigned.topic).collect())
+    }
 }
 
 impl Topic {
@@ -122,6 +132,11 @@ impl Topic {
 
     pub fn partitions(&self) -> u32 {
         self.on_target.mirrored_to.len() as u32
+    }
+
+    /// What the topic's state means for the operator.
+    pub fn advice(&self) -> String {
+        format!("{} {}", self.name(), advice(self.state()))
     }
 
     /// Whether the target accepts the mirror's appends.
@@ -167,6 +182,12 @@ pub async fn describe(admin: &Admin, partitions: Vec<(String, u32)>) -> Result<V
     let requests =
         stream::iter(partitions).map(|(topic, index)| async move { admin.describe_mirror(&topic, index).await });
     Ok(requests.buffered(REQUESTS_IN_FLIGHT).try_collect().await?)
+}
+
+/// For example "1 offset" or "2 offsets".
+pub fn count(number: impl ToString, noun: &str) -> String {
+    let number = number.to_string();
+    format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
 }
 
 pub fn now_ms() -> i64 {

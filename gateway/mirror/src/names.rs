@@ -44,6 +44,10 @@ impl Names {
         &self.topics
     }
 
+    pub fn group_patterns(&self) -> &[String] {
+        &self.groups
+    }
+
     pub fn prefix(&self) -> &str {
         &self.prefix
     }

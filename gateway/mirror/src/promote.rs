@@ -1,22 +1,25 @@
-//! `esker mirror promote` and `failover`.
+//! `esker mirror promote`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use esker_client::Admin;
-use esker_client::native::{MirrorChange, MirrorState, MirrorTopic};
-use esker_gateway_core::mirror::{Drain, Ends};
+use esker_client::native::MirrorState;
+use esker_gateway_core::mirror::{Command, Drain, Ends, Step};
 use esker_types::{AllRules, Offset};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::config::AclMode;
 use crate::continuity::DIVERGED_EARLIER;
 use crate::error::{Error, Result};
 use crate::fence;
-use crate::mirror::{Mirror, Progress, Topic, at_source, describe, on_target};
+use crate::mirror::{Mirror, Progress, Topic, at_source, count, describe, on_target};
 use crate::names::matches_any;
+use crate::plan::Plan;
 use crate::retry::Retry;
-use crate::source::{Acl, Bound};
+use crate::source::Bound;
 use crate::sync::{GroupSync, TimerSync, TopicSync};
 use crate::verify::late_start;
 
@@ -56,97 +59,98 @@ impl Mirror {
         options: Promote,
         progress: Progress<'_>,
     ) -> Result<Vec<Promoted>> {
-        let selected = self.select(patterns).await?;
-        let topics: Vec<Topic> = selected.iter().filter(|topic| topic.is_copied()).cloned().collect();
-        let admin = self.admin();
-        if let Some(topic) = selected.iter().find(|topic| topic.state() == MirrorState::ReadOnly) {
-            let name = topic.name();
-            return Err(Error::Rejected(format!(
-                "{name} is read-only since `back --finish`; `esker mirror failover` makes it writable"
-            )));
-        }
-        let is_resumed = topics.iter().any(|topic| topic.state() == MirrorState::Promoting);
+        let mut plan = Plan::new(Command::Promote, self.select(patterns).await?)?;
+        let selected = plan.names();
+        plan.topics.retain(Topic::is_copied);
+        let is_resumed = plan.topics.iter().any(|topic| topic.state() == MirrorState::Promoting);
         if !is_resumed {
             self.check_all_mirrored(patterns).await?;
         }
-        if topics.is_empty() {
+        if plan.topics.is_empty() {
             progress("the topics are promoted already");
-            return recorded_ends(&admin, selected.iter().map(|topic| topic.name().to_owned()).collect()).await;
+            return recorded_ends(&self.admin(), selected).await;
         }
-        let unfinished = |error: Error| Error::Rejected(format!("{error}; {UNFINISHED}"));
-        let explained = |error: Error| if is_resumed { unfinished(error) } else { error };
-        let fence = self.prepare(&topics, options, progress).await.map_err(explained)?;
-        let configs = self.finish_configs(&topics, options.dry_run).await.map_err(explained)?;
+        let explained = |error| if is_resumed { Error::Rejected(format!("{error}; {UNFINISHED}")) } else { error };
+        Box::pin(self.plan_promotion(&mut plan, options, progress)).await.map_err(explained)?;
+        self.apply(&plan, options.dry_run, &CancellationToken::new(), progress).await?;
         if options.dry_run {
-            fence.iter().for_each(|acl| progress(&format!("would add an ACL at the source: {}", fence::describe(acl))));
-            topics.iter().for_each(|topic| progress(&format!("would promote {}", topic.name())));
             return Ok(Vec::new());
         }
-        // `run` copies ACLs only now and then, and no longer after the promotion. Nothing is deleted here, because
-        // this command may have another user than the one whose ACLs `run` spares.
-        if self.config.acls != AclMode::Off {
-            let problems = self.sync_acls(AclMode::Add).await.map_err(explained)?;
-            problems.iter().for_each(|problem| progress(&format!("warning: {problem}")));
-        }
-        let begun = admin.set_mirror(changes(&topics, None, MirrorState::Promoting)).await;
-        begun.map_err(|error| unfinished(error.into()))?;
-        progress("promoting; if this command is interrupted, run it again, with or without --cancel");
-        let mut waiting = String::from("the fence");
-        let drained = timeout(CUT_OVER_MAX, self.drain(&topics, &fence, options, &mut waiting, progress)).await;
-        let timed_out =
-            |_| Error::Rejected(format!("timed out after {} s waiting for {waiting}", CUT_OVER_MAX.as_secs()));
-        let ends = match drained.map_err(timed_out) {
-            Ok(Ok(ends)) => ends,
-            Ok(Err(error)) | Err(error) => {
-                let outcome = match self.undo(&topics, &fence).await {
-                    Ok(()) => "the promotion is cancelled, and the source accepts producers".to_owned(),
-                    Err(error) => {
-                        format!("cancelling failed too ({error}): run promote again, with or without --cancel")
-                    }
-                };
-                return Err(Error::Rejected(format!("{error}; {outcome}")));
-            }
-        };
-        self.finish_timers(&configs, progress).await;
-        let ended = admin.set_mirror(changes(&topics, Some(MirrorState::Promoting), MirrorState::Promoted)).await;
-        ended.map_err(|error| unfinished(error.into()))?;
-        let promoted = recorded_ends(&admin, topics.iter().map(|topic| topic.name().to_owned()).collect()).await?;
+        let promoted = recorded_ends(&self.admin(), plan.names()).await?;
+        let partitions = at_source(&plan.topics);
+        let ends = timeout(LAG_MAX, self.source.offsets(&partitions, Bound::LogEnd)).await.unwrap_or_default();
         let recorded = promoted.iter().flat_map(|topic| &topic.mirrored_to);
-        if let Some(((topic, index), _)) =
-            on_target(&topics).iter().zip(recorded.zip(&ends)).find(|(_, (to, end))| *to != *end)
-        {
-            progress(&format!(
-                "warning: {topic}/{index} grew after the fence; a superuser is still producing at the source"
-            ));
+        for ((topic, index), (to, end)) in partitions.iter().zip(recorded.zip(ends)) {
+            if end.is_ok_and(|end| end > *to) {
+                progress(&format!(
+                    "warning: the source's {topic}/{index} grew after the fence, and the target lacks its records from \
+                     offset {to} on: stop its producers"
+                ));
+            }
         }
         Ok(promoted)
     }
 
+    async fn plan_promotion(&self, plan: &mut Plan, options: Promote, progress: Progress<'_>) -> Result<()> {
+        let topics = plan.topics.clone();
+        self.admin().validate_set_mirror(plan.enter(None, MirrorState::Promoting)).await?;
+        plan.producers_stopped = options.producers_stopped;
+        if !options.producers_stopped {
+            let names: Vec<&str> = topics.iter().map(|topic| topic.at_source.as_str()).collect();
+            plan.add_fence(Step::Fence, Retry::run(&self.source, || self.plan_fence(&names)).await?);
+            progress(&format!("note: {}", fence::UNBOUND));
+        }
+        let (configs, changes) = self.finish_configs(&topics, true).await?;
+        plan.add(Step::CopySettings, changes);
+        if self.config.acls != AclMode::Off {
+            let both = || async { Ok::<_, Error>([self.plan_acls().await?, self.plan_quotas().await?].concat()) };
+            let changes = Retry::run(&self.source, both).await.map_err(|error| {
+                Error::Rejected(format!("cannot copy ACLs and quotas: {error}; --set acls=off promotes without them"))
+            });
+            plan.add(Step::CopySettings, changes?);
+        }
+        plan.add_for_topics(Step::Enter(MirrorState::Promoting), |name| format!("set {name} to promoting"));
+        plan.add_for_topics(Step::Drain, |name| format!("wait for the last records of {name}"));
+        plan.add(Step::Drain, configs.timers.keys().map(|name| format!("copy the progress of the timers of {name}")));
+        plan.timers = configs.timers;
+        plan.add(Step::Drain, self.plan_groups(&topics, progress).await?);
+        plan.add_for_topics(Step::Enter(MirrorState::Promoted), |name| format!("promote {name}"));
+        self.check_records(&topics, options, progress).await
+    }
+
     /// Returns the topics from `Promoting` to `Following`, and lifts their fence. Returns their names.
-    pub async fn cancel_promotion(&self, patterns: &[String], dry_run: bool) -> Result<Vec<String>> {
+    pub async fn cancel_promotion(
+        &self,
+        patterns: &[String],
+        options: Promote,
+        progress: Progress<'_>,
+    ) -> Result<Vec<String>> {
         let mut topics = self.select(patterns).await?;
-        topics.retain(Topic::is_copied);
-        if topics.is_empty() {
-            return Err(Error::Rejected(
-                "the topics are promoted already; `esker mirror back` returns them".to_owned(),
-            ));
+        // A pattern can also match the topics of an earlier promotion.
+        if topics.iter().any(Topic::is_copied) {
+            topics.retain(Topic::is_copied);
         }
-        if !dry_run {
-            self.undo(&topics, &[]).await?;
+        let mut plan = Plan::new(Command::Cancel, topics)?;
+        self.admin().validate_set_mirror(plan.enter(None, MirrorState::Following)).await?;
+        plan.add_for_topics(Step::Enter(MirrorState::Following), |name| format!("set {name} to following"));
+        if !options.producers_stopped || self.source_acls().await?.is_some() {
+            let fence = self.fence_of(&plan.topics).await.map_err(|error| {
+                Error::Rejected(format!("{error}; if `promote` had --producers-stopped, add that option"))
+            });
+            plan.add_fence(Step::LiftFence, fence?);
         }
-        Ok(topics.iter().map(|topic| topic.name().to_owned()).collect())
+        self.apply(&plan, options.dry_run, &CancellationToken::new(), progress).await?;
+        Ok(plan.names())
     }
 
     /// The fence is lifted only after the state has changed, which fails if another process has promoted the topics.
-    ///
-    /// `added`: the ACLs that this process has sent, which not every broker may list yet.
-    async fn undo(&self, topics: &[Topic], added: &[Acl]) -> Result<()> {
-        self.admin().set_mirror(changes(topics, Some(MirrorState::Promoting), MirrorState::Following)).await?;
-        let added = fence::installed(added);
-        if !added.is_empty() {
-            Retry::run(&self.source, || self.source.delete_acls(&added)).await?;
-        }
-        self.lift_fence(topics).await.map(drop)
+    pub(crate) async fn undo_promotion(&self, plan: &Plan) -> Result<()> {
+        self.admin().set_mirror(plan.enter(Some(MirrorState::Promoting), MirrorState::Following)).await?;
+        // A broker may not list the ACLs of this process yet.
+        let mut all = self.source_acls().await?.unwrap_or_default();
+        all.retain(|acl| !plan.fence.contains(acl) && plan.topics.iter().any(|topic| topic.at_source == acl.name));
+        let fence = fence::installed(&[all, plan.fence.clone()].concat());
+        if fence.is_empty() { Ok(()) } else { Retry::run(&self.source, || self.source.delete_acls(&fence)).await }
     }
 
     /// The clients of a topic that matches would move too, and find none of its records.
@@ -163,17 +167,11 @@ impl Mirror {
         }
     }
 
-    /// The checks before anything changes. Returns the ACLs of the fence.
-    async fn prepare(&self, topics: &[Topic], options: Promote, progress: Progress<'_>) -> Result<Vec<Acl>> {
-        self.admin().validate_set_mirror(changes(topics, None, MirrorState::Promoting)).await?;
+    async fn check_records(&self, topics: &[Topic], options: Promote, progress: Progress<'_>) -> Result<()> {
         let names: Vec<&str> = topics.iter().map(|topic| topic.at_source.as_str()).collect();
-        let fence = match options.producers_stopped {
-            true => Vec::new(),
-            false => Retry::run(&self.source, || self.plan_fence(&names)).await?,
-        };
         self.check_lag(topics).await?;
         if options.skip_verify {
-            return Ok(fence);
+            return Ok(());
         }
         self.check_starts(topics).await?;
         let mut compacted = Vec::new();
@@ -184,7 +182,7 @@ impl Mirror {
             compacted.extend(is_due.then(|| topic.clone()));
         }
         if !compacted.is_empty() {
-            progress(&format!("comparing {} compacted topics", compacted.len()));
+            progress(&format!("comparing {}", count(compacted.len(), "compacted topic")));
             let verified = self.verify_topics(&compacted, &|_| {}).await?;
             if let Some((found, difference)) =
                 verified.iter().find_map(|found| Some((found, found.difference.as_ref()?)))
@@ -196,7 +194,7 @@ impl Mirror {
             }
             self.check_lag(topics).await?;
         }
-        Ok(fence)
+        Ok(())
     }
 
     async fn check_starts(&self, topics: &[Topic]) -> Result<()> {
@@ -212,21 +210,34 @@ impl Mirror {
         Ok(())
     }
 
-    async fn finish_configs(&self, topics: &[Topic], dry_run: bool) -> Result<TopicSync> {
+    /// `run` copies these only now and then, and no longer after the promotion. No ACL is deleted here, because this
+    /// command may have another user than the one whose ACLs `run` spares.
+    pub(crate) async fn copy_settings(&self, topics: &[Topic], progress: Progress<'_>) -> Result<()> {
+        self.finish_configs(topics, false).await?;
+        if self.config.acls != AclMode::Off {
+            self.sync_acls(AclMode::Add).await?.iter().for_each(|problem| progress(&format!("warning: {problem}")));
+        }
+        Ok(())
+    }
+
+    async fn finish_configs(&self, topics: &[Topic], dry_run: bool) -> Result<(TopicSync, Vec<String>)> {
+        let mut changes = Vec::new();
         let names: Vec<&str> = topics.iter().map(|topic| topic.at_source.as_str()).collect();
         let (all, mut sync) =
             (Retry::run(&self.source, || self.source.topic_configs(&names)).await?, TopicSync::default());
         for (topic, configs) in topics.iter().zip(all) {
             let finished = sync.finish(self, topic, &configs?, dry_run).await;
-            finished.map_err(|error| Error::Rejected(format!("cannot promote {}: {error}", topic.name())))?;
+            changes.extend(
+                finished.map_err(|error| Error::Rejected(format!("cannot promote {}: {error}", topic.name())))?,
+            );
         }
-        Ok(sync)
+        Ok((sync, changes))
     }
 
     /// Producers are waiting, and a failure loses nothing, so there is one attempt.
-    async fn finish_timers(&self, configs: &TopicSync, progress: Progress<'_>) {
+    async fn finish_timers(&self, timers: &BTreeMap<String, String>, progress: Progress<'_>) {
         let mut sync = TimerSync::default();
-        let mut problems = match timeout(LAG_MAX, sync.round(self, &configs.timers)).await {
+        let mut problems = match timeout(LAG_MAX, sync.round(self, timers)).await {
             Ok(outcome) => outcome.unwrap_or_else(|error| vec![error.to_string()]),
             Err(_) => vec!["copying the progress of timers timed out".to_owned()],
         };
@@ -286,27 +297,27 @@ impl Mirror {
         Ok(())
     }
 
-    /// Fences the source, waits until the target has everything (M5), and copies group offsets. Returns the source's ends.
-    async fn drain(
-        &self,
-        topics: &[Topic],
-        fence: &[Acl],
-        options: Promote,
-        waiting: &mut String,
-        progress: Progress<'_>,
-    ) -> Result<Vec<Offset>> {
-        if !fence.is_empty() {
-            Retry::run(&self.source, || self.source.create_acls(fence)).await?;
-            progress("fenced the source: its producers now get an authorization error");
-        }
+    /// Waits until the target has everything (M5), and copies group offsets and the progress of timers.
+    pub(crate) async fn drain(&self, plan: &Plan, progress: Progress<'_>) -> Result<()> {
+        let mut waiting = String::from("the source");
+        let drained = timeout(CUT_OVER_MAX, self.await_drained(plan, &mut waiting, progress)).await;
+        let timed_out =
+            |_| Error::Rejected(format!("timed out after {} s waiting for {waiting}", CUT_OVER_MAX.as_secs()));
+        drained.map_err(timed_out)??;
+        self.finish_timers(&plan.timers, progress).await;
+        Ok(())
+    }
+
+    async fn await_drained(&self, plan: &Plan, waiting: &mut String, progress: Progress<'_>) -> Result<()> {
+        let topics = &plan.topics[..];
         let (started, partitions, mut drain) = (Instant::now(), at_source(topics), Drain::default());
         // The metadata for whose leaders the fence is confirmed. A retry replaces it.
         let (mut confirmed, mut told) = (None, started);
-        let ends = loop {
+        loop {
             let observe = || async {
                 let layout = self.source.layout();
                 let is_confirmed = confirmed.as_ref().is_some_and(|known| std::sync::Arc::ptr_eq(known, &layout));
-                let fenced = options.producers_stopped || is_confirmed || self.is_fenced(topics).await?;
+                let fenced = plan.producers_stopped || is_confirmed || self.is_fenced(topics).await?;
                 let source = self.source.ends_to_drain(&partitions).await?;
                 let copied = describe(&self.admin(), on_target(topics)).await?;
                 let ends = source.into_iter().zip(copied);
@@ -320,7 +331,7 @@ impl Mirror {
             let (fenced, ends) = Retry::run(&self.source, observe).await?;
             confirmed = fenced;
             if drain.observe::<AllRules>(started.elapsed(), confirmed.is_some(), &ends) {
-                break ends;
+                break;
             }
             let first = |has: fn(&Ends) -> bool| {
                 ends.iter().position(has).map(|at| format!("{}/{}", partitions[at].0, partitions[at].1))
@@ -329,43 +340,26 @@ impl Mirror {
                 _ if confirmed.is_none() => "the fence to reach every leader".to_owned(),
                 (Some(partition), _) => format!("an open transaction in {partition}, or its replication at the source"),
                 (None, Some(partition)) => format!("the mirror to copy the end of {partition}"),
-                (None, None) => "the source's producers to stop".to_owned(),
+                (None, None) => "the source's producers to stop, including superusers and IAM roles".to_owned(),
             };
             if told.elapsed() >= PROGRESS_INTERVAL {
                 progress(&format!("waiting for {waiting}"));
                 told = Instant::now();
             }
             sleep(POLL_INTERVAL).await;
-        };
+        }
         *waiting = "the group offsets".to_owned();
         self.source.refresh().await?;
         self.check_partitions(topics)?;
         for problem in GroupSync::once(self, topics).await {
             progress(&format!("warning: {problem}; run `esker mirror move-group` before the consumers start"));
         }
-        Ok(ends.iter().map(|ends| ends.high_watermark).collect())
+        Ok(())
     }
 }
 
-/// Promotes these mirror topics of the target as they are. Records that were not copied are lost.
-pub async fn failover(admin: &Admin, names: &[String]) -> Result<Vec<Promoted>> {
-    let mut topics = admin.list_mirrors().await?;
-    topics.retain(|topic| names.contains(&topic.name));
-    let change = |topic: &MirrorTopic| MirrorChange::new(&topic.name, &topic.id, topic.state(), MirrorState::Promoted);
-    admin.set_mirror(topics.iter().map(change).collect()).await?;
-    recorded_ends(admin, names.to_vec()).await
-}
-
-/// `from` None: each topic's current state.
-pub fn changes(topics: &[Topic], from: Option<MirrorState>, to: MirrorState) -> Vec<MirrorChange> {
-    topics
-        .iter()
-        .map(|topic| MirrorChange::new(topic.name(), &topic.on_target.id, from.unwrap_or(topic.state()), to))
-        .collect()
-}
-
 /// Waits until every leader has recorded its end, after which it accepts producers.
-async fn recorded_ends(admin: &Admin, names: Vec<String>) -> Result<Vec<Promoted>> {
+pub async fn recorded_ends(admin: &Admin, names: Vec<String>) -> Result<Vec<Promoted>> {
     let deadline = Instant::now() + CUT_OVER_MAX;
     loop {
         let mut topics = admin.list_mirrors().await?;

@@ -177,14 +177,8 @@ impl Mirror {
         let mut topics = self.topics().await?;
         topics.retain(|topic| topic.state() == MirrorState::Promoted && topic.check_source(&layout).is_ok());
         if !topics.is_empty()
-            && let Ok(back) = self.admin().describe_group(&self.back_group()).await
+            && let Some(copied_back) = self.copied_back().await
         {
-            let copied_back: BTreeSet<&str> = back
-                .members
-                .iter()
-                .flat_map(|member| &member.assigned)
-                .map(|assigned| assigned.topic.as_str())
-                .collect();
             topics.retain(|topic| !copied_back.contains(topic.name()));
         }
         let mut ends = self.source.offsets(&at_source(&topics), Bound::HighWatermark).await.into_iter();

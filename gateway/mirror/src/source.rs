@@ -3,12 +3,14 @@
 mod admin;
 mod buffers;
 mod call;
+mod certificate;
 mod connection;
 mod error;
 mod fetch;
 mod groups;
 mod layout;
 mod offsets;
+mod permissions;
 mod sasl;
 #[cfg(test)]
 mod tests;

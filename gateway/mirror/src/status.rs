@@ -35,6 +35,18 @@ pub struct TopicStatus {
     /// None: the lag is not decreasing.
     pub seconds_left: Option<u64>,
     pub partitions: Vec<PartitionStatus>,
+    /// What the operator has to know about a topic that is not being copied.
+    pub note: Option<String>,
+    /// For a promoted or read-only topic, if the source responded.
+    pub back: Option<BackStatus>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct BackStatus {
+    /// Whether an `esker mirror back` is copying the topic. None: the user may not describe its group.
+    pub running: Option<bool>,
+    /// The offsets of the target that the source lacks.
+    pub lag_records: i64,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -66,6 +78,14 @@ impl TopicStatus {
             lag_seconds,
             seconds_left,
             partitions,
+            note: match topic.state() {
+                MirrorState::ReadOnly => Some(topic.advice()),
+                MirrorState::Promoted if lag_records > Some(0) => {
+                    Some(format!("{} is promoted, and lacks records that the source has", topic.name()))
+                }
+                _ => None,
+            },
+            back: None,
         }
     }
 }
@@ -73,7 +93,9 @@ impl TopicStatus {
 impl PartitionStatus {
     /// `source` has the log start and the high watermark, if the source responded.
     fn new(topic: &Topic, partition: u32, target: &MirrorPartition, source: Option<(Offset, Offset)>) -> Self {
-        let (start, source_end) = source.map_or((0, target.source_end), |(start, end)| (start, Some(end)));
+        // The source has accepted producers again since the last report.
+        let reported = target.source_end.filter(|_| topic.state() != MirrorState::ReadOnly);
+        let (start, source_end) = source.map_or((0, reported), |(start, end)| (start, Some(end)));
         let is_unattended = target.reported_ms_ago.is_some_and(|ms| ms > UNREPORTED_MS);
         // The leader's copy of the reason does not survive its restart.
         let has_diverged = topic.diverged.lists(partition)
@@ -98,6 +120,10 @@ impl PartitionStatus {
 
 /// The mirror topics that match, or all, with the source's ends as the mirror last reported them.
 pub async fn last_known_status(admin: &Admin, patterns: &[String]) -> Result<Vec<TopicStatus>> {
+    assemble(admin, &matching(admin, patterns).await?, Vec::new()).await
+}
+
+pub async fn matching(admin: &Admin, patterns: &[String]) -> Result<Vec<Topic>> {
     let mut mirrors = admin.list_mirrors().await?;
     mirrors.retain(|topic| {
         topic.state() != MirrorState::None && (patterns.is_empty() || matches_any(patterns, &topic.name))
@@ -105,11 +131,14 @@ pub async fn last_known_status(admin: &Admin, patterns: &[String]) -> Result<Vec
     if let Some(pattern) = patterns.iter().find(|pattern| !mirrors.iter().any(|topic| matches(pattern, &topic.name))) {
         return Err(Error::Rejected(format!("no mirror topic matches {pattern:?}; `esker mirror status` lists them")));
     }
-    let topics: Vec<Topic> = mirrors.into_iter().map(|on_target| Topic::new("", on_target)).collect();
-    assemble(admin, &topics, Vec::new()).await
+    Ok(mirrors.into_iter().map(|on_target| Topic::new("", on_target)).collect())
 }
 
-async fn assemble(admin: &Admin, topics: &[Topic], sources: Vec<Option<(Offset, Offset)>>) -> Result<Vec<TopicStatus>> {
+pub async fn assemble(
+    admin: &Admin,
+    topics: &[Topic],
+    sources: Vec<Option<(Offset, Offset)>>,
+) -> Result<Vec<TopicStatus>> {
     let (targets, mut sources) = (describe(admin, on_target(topics)).await?, sources.into_iter());
     let mut targets = targets.iter();
     let mut all = Vec::with_capacity(topics.len());
@@ -192,6 +221,7 @@ impl Mirror {
         let unknown: Vec<bool> = sources.iter().map(Option::is_none).collect();
         let mut all = assemble(&self.admin(), &topics, sources).await?;
         let mut unknown = unknown.into_iter();
+        let copied_back = if topics.iter().all(Topic::is_copied) { None } else { self.copied_back().await };
         for (topic, status) in topics.iter().zip(&mut all) {
             // An old report, or a count of partitions that is out of date, must not pass for a lag of 0.
             let has_unknown = unknown.by_ref().take(status.partitions.len()).filter(|unknown| *unknown).count() > 0;
@@ -199,6 +229,15 @@ impl Mirror {
                 layout.topics.get(&topic.at_source).is_some_and(|found| found.partitions() > topic.partitions());
             if topic.is_copied() && (has_unknown || has_grown) {
                 (status.lag_records, status.lag_seconds, status.seconds_left) = (None, None, None);
+            }
+            if !topic.is_copied() && !has_unknown {
+                let lags = status.partitions.iter().filter_map(|one| Some((one.target_end - one.source_end?).max(0)));
+                let lag_records = lags.fold(0, i64::saturating_add);
+                let running = copied_back.as_ref().map(|names| names.contains(topic.name()));
+                status.back = Some(BackStatus { running, lag_records });
+                if lag_records > 0 && topic.state() == MirrorState::ReadOnly {
+                    status.note = Some(format!("`back --finish` has not finished for {}: run it again", topic.name()));
+                }
             }
         }
         all.extend(self.missing(&layout, &topics).into_iter().map(|name| TopicStatus {
@@ -208,6 +247,8 @@ impl Mirror {
             lag_seconds: None,
             seconds_left: None,
             partitions: Vec::new(),
+            note: None,
+            back: None,
         }));
         Ok((topics, all))
     }

@@ -5,6 +5,7 @@ mod unmatched;
 
 use std::ops::Range;
 
+use esker_client::native::MirrorState;
 use esker_kafka::code;
 use esker_types::Offset;
 use esker_wire::batch::{Batch, BatchHeader, Record};
@@ -15,13 +16,15 @@ use crate::error::{Error, Result};
 use crate::mirror::{Mirror, Topic};
 use crate::retry::Retry;
 use crate::source::{Bound, SourceError};
-use cursor::Cursor;
+pub use cursor::Cursor;
 use unmatched::{Side, Unmatched};
 
 /// Each holds a response and a decompressed batch of both clusters.
 const PARTITIONS_IN_FLIGHT: usize = 4;
 /// How often a comparison starts again because retention has overtaken it.
 const RESTARTS_MAX: usize = 5;
+/// Offsets before the end of a log that are compared to show that the other cluster continues it.
+pub const OVERLAP: Offset = 1000;
 /// The bytes in front of a batch's CRC hold the leader epoch, which differs.
 const AT_CRC: usize = 17;
 
@@ -79,12 +82,21 @@ impl Mirror {
                 Err(error) if cursor::is_out_of_range(&error) && restarts < RESTARTS_MAX => restarts += 1,
                 compared => {
                     let (records, difference) = compared?;
-                    let difference = self.late_start(pair).await?.or(difference);
+                    let difference = self.late_start(pair).await?.or(difference).or(self.left_behind(pair).await?);
                     let (topic, partition) = (pair.topic.name().to_owned(), pair.index);
                     return Ok(Verified { topic, partition, from: range.start, to: range.end, records, difference });
                 }
             }
         }
+    }
+
+    /// Unlike the lag of a mirror, this difference only grows.
+    async fn left_behind(&self, pair: &Pair<'_>) -> Result<Option<String>> {
+        if pair.topic.state() != MirrorState::ReadOnly {
+            return Ok(None);
+        }
+        let target = self.admin().describe_mirror(pair.topic.name(), pair.index).await?.end;
+        Ok((self.source_offset(pair, Bound::HighWatermark).await? > target).then(|| pair.topic.advice()))
     }
 
     /// After a promotion, each cluster has its own retention.

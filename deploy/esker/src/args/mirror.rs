@@ -31,7 +31,7 @@ pub enum Mirror {
         /// Override a key of the configuration
         #[arg(long = "set", value_name = "KEY=VALUE", requires = "file")]
         sets: Vec<String>,
-        /// Wait until the target has all that the source has now; fail after this time
+        /// Wait until the target has all that the source has now; fail after this time, or if the mirror stalls
         #[arg(long, value_name = "DURATION", requires = "file")]
         wait: Option<Interval>,
         #[command(flatten)]
@@ -71,7 +71,7 @@ pub enum Mirror {
         #[arg(long)]
         dry_run: bool,
         /// Undo an interrupted promotion: follow the source again, and lift the fence
-        #[arg(long, conflicts_with_all = ["producers_stopped", "skip_verify"])]
+        #[arg(long, conflicts_with = "skip_verify")]
         cancel: bool,
         /// Do not fence the source, because all its producers are stopped. Required if it has no authorizer
         #[arg(long)]
@@ -87,6 +87,9 @@ pub enum Mirror {
     Failover {
         #[command(flatten)]
         topics: Topics,
+        /// Run the checks, print the lag and the changes, and change nothing
+        #[arg(long)]
+        dry_run: bool,
         /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
@@ -116,7 +119,7 @@ pub enum Mirror {
         clusters: Clusters,
         #[command(flatten)]
         topics: Topics,
-        /// Run the checks, and change nothing
+        /// Run the checks, print the changes, and change nothing
         #[arg(long)]
         dry_run: bool,
     },

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use esker_client::Client;
-use esker_client::native::{MirrorChange, MirrorState};
+use esker_client::native::MirrorChange;
 use esker_console::text;
-use esker_mirror::{Config, Level, Metrics, Mirror, Promote, Promoted, Verified};
+use esker_mirror::{Config, Failover, GRANT, Level, Metrics, Mirror, Promote, Promoted, TopicStatus, Verified};
 use prometheus_client::registry::Registry;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
@@ -46,9 +46,10 @@ pub async fn run(command: args::Mirror) -> Result<()> {
             );
             Ok(())
         }
-        args::Mirror::Promote { clusters, topics, cancel: true, dry_run, .. } => {
+        args::Mirror::Promote { clusters, topics, cancel: true, dry_run, producers_stopped, .. } => {
+            let options = Promote { dry_run, producers_stopped, skip_verify: false };
             let verb = if dry_run { "would follow" } else { "follows" };
-            for topic in open(&clusters).await?.cancel_promotion(&topics.patterns, dry_run).await? {
+            for topic in open(&clusters).await?.cancel_promotion(&topics.patterns, options, &progress).await? {
                 eprintln!("{topic} {verb} the source, without a fence");
             }
             Ok(())
@@ -58,16 +59,13 @@ pub async fn run(command: args::Mirror) -> Result<()> {
             show_promoted(&open(&clusters).await?.promote(&topics.patterns, options, &progress).await?, &output);
             Ok(())
         }
-        args::Mirror::Failover { topics, yes, connect, output } => {
-            failover(&topics.patterns, yes, &connect, &output).await
+        args::Mirror::Failover { topics, dry_run, yes, connect, output } => {
+            failover(&topics.patterns, dry_run, yes, &connect, &output).await
         }
-        args::Mirror::Back { clusters, topics, finish, dry_run: true } => {
-            Ok(open(&clusters).await?.plan_back(&topics.patterns, finish, &progress).await?)
-        }
-        args::Mirror::Back { clusters, topics, finish, .. } => {
+        args::Mirror::Back { clusters, topics, finish, dry_run } => {
             logging::start("warn");
-            open(&clusters).await?.back(&topics.patterns, finish, &cancelled_by_signal()?, &progress).await?;
-            if finish {
+            open(&clusters).await?.back(&topics.patterns, finish, dry_run, &cancelled_by_signal()?, &progress).await?;
+            if finish && !dry_run {
                 eprintln!(
                     "the source has every record, and the group offsets that were ahead; restart the clients with its address"
                 );
@@ -77,7 +75,7 @@ pub async fn run(command: args::Mirror) -> Result<()> {
         args::Mirror::Unarchive { topic, yes, connect } => unarchive(&topic, yes, &connect).await,
         args::Mirror::Adopt { clusters, topics, dry_run } => {
             let verb = if dry_run { "would follow" } else { "now follows" };
-            for topic in open(&clusters).await?.adopt(&topics.patterns, dry_run).await? {
+            for topic in open(&clusters).await?.adopt(&topics.patterns, dry_run, &progress).await? {
                 eprintln!("{topic} {verb} the source");
             }
             Ok(())
@@ -167,6 +165,7 @@ async fn check(mirror: &Mirror, output: &Output) -> Result<()> {
         };
         match output.json {
             true => println!("{}", json!(finding)),
+            false if finding.subject == GRANT => println!("{}", finding.message),
             false => println!("{level:8} {:13} {}", finding.subject, text::on_a_line(&finding.message)),
         }
     }
@@ -190,28 +189,40 @@ async fn verify(mirror: &Mirror, patterns: &[String], output: &Output) -> Result
     Ok(())
 }
 
-async fn failover(patterns: &[String], yes: bool, connect: &Connect, output: &Output) -> Result<()> {
+async fn failover(patterns: &[String], dry_run: bool, yes: bool, connect: &Connect, output: &Output) -> Result<()> {
     let admin = connect::connect(connect).await?.admin();
-    let mut topics = esker_mirror::last_known_status(&admin, patterns).await?;
-    topics.retain(|topic| topic.state != MirrorState::Promoted.name());
-    if topics.is_empty() {
+    let failover = Failover::plan(&admin, patterns).await?;
+    if failover.topics.is_empty() {
         eprintln!("the topics are promoted already");
-        return Ok(());
+    } else {
+        confirm_failover(&failover.topics, yes || dry_run)?;
     }
+    show_promoted(&failover.apply(&admin, dry_run, &progress).await?, output);
+    Ok(())
+}
+
+fn confirm_failover(topics: &[TopicStatus], yes: bool) -> Result<()> {
     let rows = topics.iter().map(|topic| {
         let ages = topic.partitions.iter().map(|partition| partition.reported_seconds_ago);
         let oldest = ages.collect::<Option<Vec<u64>>>().and_then(|ages| ages.into_iter().max());
         let reported = oldest.map_or_else(|| "never".to_owned(), |seconds| format!("{} ago", text::spoken(seconds)));
-        vec![topic.topic.clone(), topic.lag_records.map_or_else(|| "unknown".to_owned(), text::number), reported]
+        let lag = match topic.lag_records.map(text::number) {
+            Some(lag) if topic.partitions.iter().all(|partition| partition.stopped.is_none()) => lag,
+            Some(lag) => format!("unknown, at least {lag}"),
+            None => "unknown".to_owned(),
+        };
+        vec![topic.topic.clone(), lag, reported]
     });
     eprintln!("{}", table::lines(&["TOPIC", "LAST KNOWN LAG", "REPORTED"], &rows.collect::<Vec<_>>()).trim_end());
-    for topic in &topics {
+    for topic in topics {
+        topic.note.iter().for_each(|note| progress(note));
         if let Some(reason) = topic.partitions.iter().find_map(|partition| partition.stopped.as_ref()) {
             eprintln!("{} is not being copied, so its lag can be higher: {}", topic.topic, text::on_a_line(reason));
         }
     }
     eprintln!(
-        "Records that the mirror has not copied are lost. If the source is reachable, use `esker mirror promote`."
+        "Records that the mirror has not copied are lost, and the source is not fenced. If it is reachable, use \
+         `esker mirror promote`."
     );
     if !yes {
         ensure!(
@@ -222,8 +233,6 @@ async fn failover(patterns: &[String], yes: bool, connect: &Connect, output: &Ou
             bail!("nothing was changed");
         }
     }
-    let names: Vec<String> = topics.into_iter().map(|topic| topic.topic).collect();
-    show_promoted(&esker_mirror::failover(&admin, &names).await?, output);
     Ok(())
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use esker_client::native::MirrorState;
 use esker_client::{Fetched, Reader, Start};
 use esker_kafka::code;
 use esker_types::Offset;
@@ -18,10 +19,8 @@ use crate::error::{Error, Result};
 use crate::mirror::{Mirror, Topic};
 use crate::retry::Retry;
 use crate::source::{Bound, SourceError};
-use crate::verify::Pair;
+use crate::verify::{OVERLAP, Pair};
 
-/// Offsets at the end of the source that are compared before copying continues.
-const OVERLAP: Offset = 1000;
 /// Records are combined up to this size before compression, or up to the source's `max.message.bytes`.
 const BATCH_BYTES: usize = 512 << 10;
 /// Longer than the timeout of a request, so that one with an unknown outcome has ended before the source's end is read again.
@@ -37,11 +36,17 @@ pub struct Returner {
     cancel: CancellationToken,
 }
 
-/// The source's end, if its last records are the target's.
-pub async fn resume_at(mirror: &Mirror, topic: &Topic, index: u32) -> Result<Offset> {
+/// The source's end, if its last records are the target's. None: the source has all of a read-only partition, and its
+/// own producers may have continued it.
+pub async fn resume_at(mirror: &Mirror, topic: &Topic, index: u32) -> Result<Option<Offset>> {
     let target = mirror.admin().describe_mirror(topic.name(), index).await?;
     let mut pair = Pair { topic, index, compacted: false };
     let end = mirror.source_offset(&pair, Bound::HighWatermark).await?;
+    let is_complete = target.state() == MirrorState::ReadOnly
+        && !target.in_flight
+        && target.last_stable == target.end
+        && end >= target.end;
+    let end = if is_complete { target.end } else { end };
     // A partition that was added after the promotion has no mirrored records.
     let mirrored_to = target.mirrored_to.unwrap_or(0);
     if end < mirrored_to {
@@ -58,7 +63,8 @@ pub async fn resume_at(mirror: &Mirror, topic: &Topic, index: u32) -> Result<Off
     let foreign = |detail: String| {
         Error::Rejected(format!(
             "the source has records or transaction markers that were produced there after the promotion at offset \
-             {mirrored_to}: {detail}; the topic cannot return with the same offsets, so leave it out of the patterns"
+             {mirrored_to}: {detail}; the topic cannot return with the same offsets, so leave it out of the patterns; if it \
+             is read-only, `esker mirror failover` makes it writable again"
         ))
     };
     if end > mirrored_to {
@@ -68,12 +74,12 @@ pub async fn resume_at(mirror: &Mirror, topic: &Topic, index: u32) -> Result<Off
         if common.end < end {
             return Err(foreign(format!("it ends at offset {end}")));
         }
-        let from = common.start.max(mirrored_to).max(end - OVERLAP);
+        let from = common.start.max(mirrored_to).max(end - OVERLAP).min(end);
         if let (_, Some(difference)) = mirror.compare(&pair, from..end).await? {
             return Err(foreign(difference));
         }
     }
-    Ok(end)
+    Ok((!is_complete).then_some(end))
 }
 
 impl Returner {
@@ -111,7 +117,11 @@ impl Returner {
         // A batch of an earlier attempt can still wait for a follower. It must be compared, and not be sent again.
         let pair = Pair { topic, index: self.index, compacted: false };
         let log_end = self.mirror.source_offset(&pair, Bound::LogEnd).await?;
-        let end = resume_at(&self.mirror, topic, self.index).await?;
+        let Some(end) = resume_at(&self.mirror, topic, self.index).await? else {
+            drop(turn);
+            self.cancel.cancelled().await;
+            return Ok(());
+        };
         if end < log_end {
             let what = format!("the offsets from {end} to {log_end} are not replicated yet");
             return Err(SourceError::rejected(what, code::OFFSET_NOT_AVAILABLE).into());

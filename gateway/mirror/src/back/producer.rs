@@ -18,7 +18,7 @@ const MARKERS_PER_REQUEST: Offset = 1000;
 const GAP_MAX: Offset = 100_000_000;
 const TIMEOUT_MS: i32 = 30_000;
 /// A lifted fence reaches the leaders within this time.
-const FENCE_LIFTED_WITHIN: Duration = Duration::from_secs(10);
+pub const FENCE_LIFTED_WITHIN: Duration = Duration::from_secs(10);
 
 pub struct Producer {
     source: Source,

@@ -7,7 +7,8 @@ use esker_kafka::describe_user_scram_credentials;
 use super::{Check, Level};
 use crate::config::AclMode;
 use crate::error::{Error, Result};
-use crate::source::{SECURITY_DISABLED, acl};
+use crate::fence::UNBOUND;
+use crate::source::SECURITY_DISABLED;
 
 impl Check<'_> {
     pub(super) async fn access(&mut self) {
@@ -15,21 +16,24 @@ impl Check<'_> {
         let done = self.acls_and_users().await;
         self.unless(done, level, "acls");
         match self.mirror.plan_fence(&self.topics).await {
-            Ok(_) => self.note(Level::Ok, "cut-over", "promote can fence the source"),
+            Ok(_) => self.note(Level::Ok, "cut-over", format!("promote can fence the source; {UNBOUND}")),
             Err(error) => self.note(Level::Warning, "cut-over", error.to_string()),
         }
         if self.configs.values().any(|configs| configs.is_esker()) {
             return self.note(Level::Ok, "way back", "the source is an Esker cluster: use `esker mirror adopt` there");
         }
-        match self.mirror.source.cluster_operations().await {
-            Ok(operations) if acl::permits(operations, acl::CLUSTER_ACTION) => {
-                self.note(Level::Ok, "way back", "back may write markers; it also requires Write on the topics");
+        let Some(topic) = self.topics.first() else { return };
+        match self.mirror.source.may_write_markers(topic).await {
+            Ok(Some(true)) => self.note(Level::Ok, "way back", "back can copy transactions and gaps"),
+            Ok(Some(false)) => {
+                let message = "to copy transactions and gaps, back requires Alter on the cluster, or before Kafka 3.8 \
+                               ClusterAction";
+                self.note(Level::Warning, "way back", message);
             }
-            Ok(_) => self.note(
-                Level::Warning,
-                "way back",
-                "back requires ClusterAction on the source cluster, and Write on the topics",
-            ),
+            Ok(None) => {
+                let message = "back cannot copy transactions and gaps: the source does not support WriteTxnMarkers";
+                self.note(Level::Warning, "way back", message);
+            }
             Err(error) => self.note(Level::Warning, "way back", error.to_string()),
         }
     }

@@ -15,7 +15,7 @@ use super::{Check, Level};
 use crate::error::Result;
 use crate::mirror::now_ms;
 use crate::retry::Retry;
-use crate::source::{Bound, Source};
+use crate::source::{Bound, Source, acl};
 
 const FETCHES_IN_FLIGHT: usize = 8;
 const GROWTH_WINDOW: Duration = Duration::from_secs(3600);
@@ -55,6 +55,11 @@ impl Check<'_> {
             _ => 0.0,
         });
         let growth = growth.sum::<f64>() / GROWTH_WINDOW.as_secs_f64();
+        if sizes.is_empty() && source.cluster_operations().await.is_ok_and(|may| !acl::permits(may, acl::DESCRIBE)) {
+            self.note(Level::Warning, "records", "sizes and the time to catch up require Describe on the cluster");
+        }
+        let tiered = self.with_config(|at| !at.is_esker() && at.value("remote.storage.enable") == Some("true"));
+        self.note_each(Level::Warning, "records", "size and time leave out the tiered storage of", tiered);
         self.first_batches(&partitions).await;
         self.catch_up(&partitions, growth).await;
         self.transactions(&partitions).await;
@@ -109,8 +114,7 @@ impl Check<'_> {
         let bytes: f64 = partitions.iter().map(|one| one.bytes as f64).sum();
         let offsets = partitions.iter().fold(0, |sum: i64, one| sum.saturating_add(one.end - one.start));
         if bytes == 0.0 {
-            let hint = if offsets > 0 { "; their size requires Describe on the cluster" } else { "" };
-            return self.note(Level::Ok, "records", format!("{offsets} offsets{hint}"));
+            return self.note(Level::Ok, "records", format!("{offsets} offsets"));
         }
         self.note(
             Level::Ok,
@@ -196,7 +200,7 @@ async fn sample(source: &Source, partition: &Partition, started: Instant) -> u64
     let Ok(route) = source.layout().route(&partition.topic, partition.index) else { return 0 };
     let (mut bytes, mut end) = (0, 0);
     while started.elapsed() < SAMPLE.0 && bytes < SAMPLE.1 && end.max(partition.start) < partition.end {
-        let Ok(Some(log)) = source.fetch_one(&route, end.max(partition.start), 4 << 20).await else { break };
+        let Ok(Some(log)) = source.fetch_one(&route, end.max(partition.start), 1 << 20).await else { break };
         match decided::<AllRules>(end, &log, usize::MAX) {
             Ok(copy) if copy.end > end => (bytes, end) = (bytes + copy.batches.len() as u64, copy.end),
             _ => break,

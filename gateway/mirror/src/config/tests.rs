@@ -117,3 +117,21 @@ fn an_error_says_what_to_do_and_quotes_no_password() {
         b"bootstrap.servers=a:1\nsecurity.protocol=SSL\nssl.truststore.location=t.jks\nssl.keystore.location=k.jks";
     load_bytes("a.properties", stores, &["ca=ca.pem", "cert=c.pem", "key=c.pem"]).expect("the advice works");
 }
+
+#[test]
+fn the_reference_has_every_key_and_metric() {
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/docs/reference/mirror.md");
+    let page = std::fs::read_to_string(page).expect("the manual");
+    let is_listed =
+        |name: &str| page.lines().any(|line| line.split('|').nth(1).is_some_and(|cell| cell.contains(name)));
+    let error = toml::from_str::<super::File>("x = 1").err().expect("an unknown key");
+    for key in error.message().split_once("expected one of ").expect("a list of keys").1.split(", ") {
+        assert!(is_listed(key.trim()), "{key}");
+    }
+    // A family without values is not encoded, so the names come from the code.
+    let registered: Vec<&str> = include_str!("../copy/metrics.rs").split(".register(").skip(1).collect();
+    assert!(registered.len() > 10);
+    for name in registered.iter().filter_map(|call| call.split('"').nth(1)) {
+        assert!(is_listed(&format!("`esker_mirror_{name}")), "{name}");
+    }
+}

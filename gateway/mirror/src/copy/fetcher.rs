@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use esker_gateway_core::mirror::FetchSize;
 use esker_types::Offset;
 use esker_types::rate::RateLimiter;
 use parking_lot::Mutex;
@@ -26,13 +27,14 @@ pub enum Need {
     /// At the end, as far as is known. Such partitions share one long poll, which must not delay the others.
     Tail,
     Backlog,
-    /// Its next batch did not fit into a shared response. Only the first batch of a response can exceed the limits.
+    /// A shared response had nothing for it: its next batch did not fit, or the broker could not read enough in time.
     Alone,
 }
 
 struct Want {
     route: Arc<Route>,
     offset: Offset,
+    size: FetchSize,
     reply: oneshot::Sender<Fetched>,
 }
 
@@ -83,12 +85,18 @@ impl Fetcher {
     }
 
     /// Queues a fetch. Dropping the receiver withdraws it.
-    pub fn fetch(self: &Arc<Self>, route: &Arc<Route>, offset: Offset, need: Need) -> oneshot::Receiver<Fetched> {
+    pub fn fetch(
+        self: &Arc<Self>,
+        route: &Arc<Route>,
+        offset: Offset,
+        need: Need,
+        size: FetchSize,
+    ) -> oneshot::Receiver<Fetched> {
         let (reply, fetched) = oneshot::channel();
         let key = (route.address.clone(), need);
         let mut queues = self.queues.lock();
         let queue = queues.entry(key.clone()).or_default();
-        queue.wants.push_back(Want { route: route.clone(), offset, reply });
+        queue.wants.push_back(Want { route: route.clone(), offset, size, reply });
         if queue.workers < need.workers() {
             queue.workers += 1;
             tokio::spawn(self.clone().work(key));
@@ -136,7 +144,10 @@ impl Fetcher {
         let limits = Fetch {
             wait: if need == Need::Tail { Duration::from_millis(200) } else { STORED_WAIT },
             bytes_max: self.response_bytes,
-            partition_bytes_max: (RESPONSE_BYTES / wants.len()).clamp(PARTITION_BYTES.0, PARTITION_BYTES.1),
+            partition_bytes_max: match need {
+                Need::Alone => wants[0].size.bytes(),
+                _ => (RESPONSE_BYTES / wants.len()).clamp(PARTITION_BYTES.0, PARTITION_BYTES.1),
+            },
         };
         let wanted: Vec<(&Route, Offset)> = wants.iter().map(|want| (&*want.route, want.offset)).collect();
         let results = self

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use esker_client::native::MirrorAppend;
 use esker_client::{ErrorCode, MirrorWriter};
-use esker_gateway_core::mirror::{SourceLog, decided};
+use esker_gateway_core::mirror::{FetchSize, SourceLog, Stall, StallWatch, decided};
 use esker_kafka::code;
 use esker_types::backoff::Backoff;
 use esker_types::{AllRules, Offset};
@@ -57,6 +57,9 @@ pub struct Copier {
     backoff: Backoff,
     /// The reason of the stop that the target's leader has, and since when.
     reported_stop: Option<(String, Instant)>,
+    size: FetchSize,
+    stall: StallWatch,
+    started: Instant,
 }
 
 /// One stream to the target, fed from one leader epoch of the source.
@@ -111,6 +114,9 @@ impl Copier {
             failing_since: None,
             backoff,
             reported_stop: None,
+            size: FetchSize::default(),
+            stall: StallWatch::default(),
+            started: Instant::now(),
         }
     }
 
@@ -239,7 +245,7 @@ impl Copier {
             fetch_at: opened.end,
             log_start: 0,
             is_first: opened.end == 0,
-            need: Need::Tail,
+            need: if self.size.is_reduced() { Need::Alone } else { Need::Tail },
             in_flight: VecDeque::new(),
             tick_at: Instant::now() + TICK,
             reported: None,
@@ -254,8 +260,9 @@ impl Copier {
         let mut fetching: Option<oneshot::Receiver<Fetched>> = None;
         loop {
             let has_capacity = session.in_flight.len() < APPENDS_IN_FLIGHT;
-            let fetch = fetching
-                .get_or_insert_with(|| self.shared.fetcher.fetch(&session.route, session.fetch_at, session.need));
+            let fetch = fetching.get_or_insert_with(|| {
+                self.shared.fetcher.fetch(&session.route, session.fetch_at, session.need, self.size)
+            });
             // Cancel safe: `acked` is, and the receiver outlives the select.
             tokio::select! {
                 biased;
@@ -274,6 +281,7 @@ impl Copier {
     /// None: fetch again.
     async fn on_fetched(&mut self, session: &mut Session, fetched: Fetched) -> Result<Option<SourceLog>> {
         match fetched {
+            Ok(None) => self.watch(Some(Stall::Omitted(session.fetch_at))).map(|()| None),
             Ok(log) => Ok(log),
             Err(SourceError::TooLarge { .. }) if session.need != Need::Alone => {
                 session.need = Need::Alone;
@@ -320,12 +328,23 @@ impl Copier {
         }
         session.is_first &= !has_progress;
         (session.end, session.fetch_at) = (copy.end, session.fetch_at.max(copy.end));
-        session.need = match (session.fetch_at < last_stable, has_progress || session.need == Need::Tail) {
+        let (at, has_backlog) = (session.fetch_at, session.fetch_at < last_stable);
+        if !has_backlog {
+            self.size = FetchSize::default();
+        } else if session.need == Need::Alone {
+            self.size.observe(has_progress);
+        }
+        self.watch(match has_backlog {
+            _ if has_progress => None,
+            true => self.size.is_smallest().then_some(Stall::Empty(at)),
+            false => (at < high_watermark).then_some(Stall::OpenTransaction(at)),
+        })?;
+        session.need = match (has_backlog, has_progress || session.need == Need::Tail) {
             (false, _) => Need::Tail,
-            (true, true) => Need::Backlog,
-            (true, false) => Need::Alone,
+            (true, true) if !self.size.is_reduced() => Need::Backlog,
+            (true, _) => Need::Alone,
         };
-        let next = self.shared.fetcher.fetch(&session.route, session.fetch_at, session.need);
+        let next = self.shared.fetcher.fetch(&session.route, session.fetch_at, session.need, self.size);
 
         let now = now_ms();
         let is_complete = copy.end >= high_watermark;
@@ -347,6 +366,10 @@ impl Copier {
             self.send(session, request, copy.batches, append).await?;
         }
         Ok(next)
+    }
+
+    fn watch(&mut self, cause: Option<Stall>) -> Result<()> {
+        self.stall.observe(self.started.elapsed(), cause).map_err(|stall| Error::Rejected(stall.to_string()))
     }
 
     /// Returns whether the target's leader has something to learn.

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use esker_kafka::{
-    code, create_acls, delete_acls, describe_acls, describe_client_quotas, describe_cluster, describe_configs,
-};
+use esker_kafka::{code, create_acls, delete_acls, describe_acls, describe_client_quotas, describe_configs};
 
 use super::Source;
 use super::error::{SourceError, accepted, printable};
@@ -36,7 +34,14 @@ pub mod acl {
     pub const WRITE: i8 = 4;
     pub const ALTER: i8 = 7;
     pub const DESCRIBE: i8 = 8;
-    pub const CLUSTER_ACTION: i8 = 9;
+    pub const DESCRIBE_CONFIGS: i8 = 10;
+
+    /// As in `kafka-acls.sh`.
+    pub fn name(operation: i8) -> &'static str {
+        let names =
+            "All Read Write Create Delete Alter Describe ClusterAction DescribeConfigs AlterConfigs IdempotentWrite";
+        (ALL..).zip(names.split(' ')).find(|(code, _)| *code == operation).map_or("Unknown", |(_, name)| name)
+    }
 
     /// Whether a set of authorized operations has `operation`. A negative set was not reported and has all.
     pub fn permits(operations: i32, operation: i8) -> bool {
@@ -63,7 +68,39 @@ pub struct Configs(pub BTreeMap<String, (Option<String>, bool)>);
 /// Rates by key, for an entity such as `[("user", "ann")]`. An empty name is the default.
 pub type Quota = (BTreeMap<String, String>, BTreeMap<String, f64>);
 
+impl Acl {
+    pub fn covers_topic(&self, topic: &str) -> bool {
+        self.resource == acl::TOPIC
+            && match self.pattern {
+                acl::PREFIXED => topic.starts_with(&self.name),
+                _ => self.name == topic || self.name == "*",
+            }
+    }
+}
+
+impl std::fmt::Display for Acl {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let permission = if self.permission == acl::DENY { "deny" } else { "allow" };
+        let resource = match self.resource {
+            acl::TOPIC => "topic",
+            acl::GROUP => "group",
+            acl::CLUSTER => "cluster",
+            _ => "transactional id",
+        };
+        let (principal, name) = (printable(&self.principal), printable(&self.name));
+        let wildcard = if self.pattern == acl::PREFIXED { "*" } else { "" };
+        write!(f, "{permission} {principal} {} on {resource} {name}{wildcard}", acl::name(self.operation))?;
+        if self.host == "*" { Ok(()) } else { write!(f, " from {}", printable(&self.host)) }
+    }
+}
+
 impl Configs {
+    /// For a topic whose configs the source hides.
+    pub fn keeping_everything() -> Self {
+        let configs = [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+        Self(configs.map(|(key, value)| (key.to_owned(), (Some(value.to_owned()), false))).into())
+    }
+
     pub fn value(&self, key: &str) -> Option<&str> {
         self.0.get(key)?.0.as_deref()
     }
@@ -96,14 +133,6 @@ impl Source {
     pub async fn broker_configs(&self, id: i32, address: &str) -> Result<Configs, SourceError> {
         let name = id.to_string();
         configs(&self.call(address, configs_request(BROKER_RESOURCE, &[&name])).await?, &name)
-    }
-
-    /// The operations on the cluster that the mirror's user may perform.
-    pub async fn cluster_operations(&self) -> Result<i32, SourceError> {
-        let request = describe_cluster::Request { include_cluster_authorized_operations: true, ..Default::default() };
-        let response = self.call_any(request).await?;
-        accepted(response.error_code, response.error_message.as_deref(), || "DescribeCluster".to_owned())?;
-        Ok(response.cluster_authorized_operations)
     }
 
     /// All ACLs, as `broker` or any broker knows them.

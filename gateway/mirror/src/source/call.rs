@@ -39,6 +39,7 @@ calls! {
     OffsetCommit offset_commit 6..=8;
     OffsetFetch offset_fetch 7..=7;
     FindCoordinator find_coordinator 1..=3;
+    DescribeGroups describe_groups 3..=5;
     ListGroups list_groups 4..=5;
     SaslHandshake sasl_handshake 1..=1;
     ApiVersions api_versions 0..=0;
@@ -54,4 +55,6 @@ calls! {
     DescribeUserScramCredentials describe_user_scram_credentials 0..=0;
     DescribeCluster describe_cluster 0..=1;
     DescribeProducers describe_producers 0..=0;
+    // Only for a broker that lists a share group.
+    DescribeShareGroupOffsets describe_share_group_offsets 0..=1;
 }

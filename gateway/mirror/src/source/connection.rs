@@ -186,7 +186,7 @@ async fn secure(address: &str, tls: &Tls, socket: TcpStream) -> Result<impl Stre
     let name = ServerName::try_from(host.to_owned()).map_err(|_| failed("the host name is invalid".to_owned()))?;
     let connector = TlsConnector::from(tls::client_config(tls).map_err(failed)?);
     within(CONNECT_TIMEOUT, connector.connect(name, socket)).await.map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => failed(format!("TLS failed: {error}; check `ca` and the listener's host name")),
+        io::ErrorKind::InvalidData => failed(format!("TLS failed: {}", tls::explain(&error))),
         _ => SourceError::Unreachable {
             address: address.to_owned(),
             reason: format!("the TLS handshake failed: {error}; check that the listener uses TLS"),

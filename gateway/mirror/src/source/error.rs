@@ -9,6 +9,8 @@ pub const NOT_ENOUGH_REPLICAS_AFTER_APPEND: i16 = 20;
 pub const INVALID_TIMESTAMP: i16 = 32;
 pub const NOT_CONTROLLER: i16 = 41;
 pub const SECURITY_DISABLED: i16 = 54;
+const DENIED: [i16; 3] =
+    [code::TOPIC_AUTHORIZATION_FAILED, code::GROUP_AUTHORIZATION_FAILED, code::CLUSTER_AUTHORIZATION_FAILED];
 
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum SourceError {
@@ -35,6 +37,10 @@ impl SourceError {
 
     pub fn code(&self) -> Option<i16> {
         if let Self::Rejected { code, .. } = self { Some(*code) } else { None }
+    }
+
+    pub fn is_denied(&self) -> bool {
+        self.code().is_some_and(|code| DENIED.contains(&code))
     }
 
     pub fn retriable(&self) -> bool {
@@ -70,7 +76,10 @@ pub fn accepted(code: i16, message: Option<&str>, what: impl FnOnce() -> String)
     if code == code::NONE {
         return Ok(());
     }
-    let detail = message.filter(|text| !text.is_empty()).map(|text| format!(" ({})", printable(text)));
+    // With these codes, Kafka's message is a dump of the request.
+    let detail = message
+        .filter(|text| !text.is_empty() && !DENIED.contains(&code))
+        .map(|text| format!(" ({})", printable(text)));
     Err(SourceError::Rejected { what: what(), code, detail: detail.unwrap_or_default() })
 }
 
@@ -93,9 +102,9 @@ fn describe(code: i16) -> String {
         code::NOT_COORDINATOR => "NOT_COORDINATOR",
         code::NOT_ENOUGH_REPLICAS | NOT_ENOUGH_REPLICAS_AFTER_APPEND => "NOT_ENOUGH_REPLICAS",
         code::UNKNOWN_MEMBER_ID => "UNKNOWN_MEMBER_ID; the group has active members",
-        code::TOPIC_AUTHORIZATION_FAILED => "TOPIC_AUTHORIZATION_FAILED; add an ACL for the mirror's user",
-        code::GROUP_AUTHORIZATION_FAILED => "GROUP_AUTHORIZATION_FAILED; add an ACL for the mirror's user",
-        code::CLUSTER_AUTHORIZATION_FAILED => "CLUSTER_AUTHORIZATION_FAILED; add an ACL for the mirror's user",
+        code::TOPIC_AUTHORIZATION_FAILED => "TOPIC_AUTHORIZATION_FAILED; `esker mirror check` prints the ACLs",
+        code::GROUP_AUTHORIZATION_FAILED => "GROUP_AUTHORIZATION_FAILED; `esker mirror check` prints the ACLs",
+        code::CLUSTER_AUTHORIZATION_FAILED => "CLUSTER_AUTHORIZATION_FAILED; `esker mirror check` prints the ACLs",
         INVALID_TIMESTAMP => "INVALID_TIMESTAMP; raise the topic's limits on timestamps",
         code::UNSUPPORTED_SASL_MECHANISM => "UNSUPPORTED_SASL_MECHANISM",
         code::ILLEGAL_SASL_STATE => "ILLEGAL_SASL_STATE; this listener does not use SASL",

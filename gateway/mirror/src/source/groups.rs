@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use esker_client::native::MirroredTimers;
-use esker_kafka::{code, find_coordinator, list_groups, offset_commit, offset_fetch};
+use esker_kafka::{
+    code, describe_groups, describe_share_group_offsets, find_coordinator, list_groups, member_assignment,
+    offset_commit, offset_fetch,
+};
 use esker_types::Offset;
 use futures_util::future::join_all;
 
@@ -25,6 +28,12 @@ pub struct SourceGroup {
 
 /// Offset and metadata string, by topic and partition.
 pub type Committed = BTreeMap<(String, u32), (Offset, String)>;
+
+impl SourceGroup {
+    pub fn is_share(&self) -> bool {
+        self.protocol_type == "share"
+    }
+}
 
 impl Source {
     /// The groups of the brokers that respond, and the first error of the others.
@@ -68,6 +77,41 @@ impl Source {
         let found = self.call_any(find_coordinator::Request { key: group.to_owned(), ..Default::default() }).await?;
         accepted(found.error_code, found.error_message.as_deref(), what)?;
         address(&found.host, found.port).ok_or_else(|| SourceError::rejected(what(), code::COORDINATOR_NOT_AVAILABLE))
+    }
+
+    pub(super) async fn describe_group(&self, group: &str) -> Result<describe_groups::Group, SourceError> {
+        let what = || format!("DescribeGroups of {}", printable(group));
+        let request = describe_groups::Request { groups: vec![group.to_owned()], include_authorized_operations: true };
+        let found = self.call(&self.coordinator(group).await?, request).await?.groups.pop();
+        let found = found.ok_or_else(|| SourceError::rejected(what(), code::COORDINATOR_NOT_AVAILABLE))?;
+        accepted(found.error_code, None, what)?;
+        Ok(found)
+    }
+
+    /// The topics that are assigned to the members of a classic consumer group.
+    pub async fn assigned_topics(&self, group: &str) -> Result<BTreeSet<String>, SourceError> {
+        let members = self.describe_group(group).await?.members.into_iter();
+        let assigned = members.flat_map(|member| member_assignment(member.member_assignment).unwrap_or_default());
+        Ok(assigned.map(|(topic, _)| topic).collect())
+    }
+
+    /// The start offsets of a share group: it has acknowledged all records below them.
+    pub async fn share_offsets(&self, group: &SourceGroup) -> Result<Committed, SourceError> {
+        let what = || format!("DescribeShareGroupOffsets of {}", printable(&group.name));
+        let groups = vec![describe_share_group_offsets::RequestGroup { group_id: group.name.clone(), topics: None }];
+        let mut starts = Committed::new();
+        for found in self.call(&group.coordinator, describe_share_group_offsets::Request { groups }).await?.groups {
+            accepted(found.error_code, found.error_message.as_deref(), what)?;
+            for topic in found.topics.into_iter().filter(|topic| crate::names::is_topic_name(&topic.topic_name)) {
+                for partition in topic.partitions {
+                    accepted(partition.error_code, partition.error_message.as_deref(), what)?;
+                    if let (Ok(index), 0..) = (u32::try_from(partition.partition_index), partition.start_offset) {
+                        starts.insert((topic.topic_name.clone(), index), (partition.start_offset, String::new()));
+                    }
+                }
+            }
+        }
+        Ok(starts)
     }
 
     /// The stable offsets of a group, and the topics in which an open transaction hides others.

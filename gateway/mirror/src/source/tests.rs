@@ -105,6 +105,7 @@ fn respond(api: Api, versions: &[(Api, i16)], topic_id: Uuid, port: u16) -> Resp
                 partitions: vec![Default::default()],
                 ..Default::default()
             }],
+            cluster_authorized_operations: 1 << acl::ALTER,
             ..Default::default()
         }),
         Api::Fetch => {
@@ -171,6 +172,13 @@ async fn versions_are_negotiated_and_topic_ids_are_used_where_they_exist() {
     }
     let old = broker(vec![(Api::Metadata, 5)], id, Arc::new(|_, _, _| ())).await;
     assert!(old.refresh().await.expect_err("too old").to_string().contains("Kafka 2.8"));
+}
+
+#[tokio::test]
+async fn permissions_are_known_without_describe_cluster_and_markers() {
+    let source = broker(vec![(Api::Metadata, 8)], Uuid::default(), Arc::new(|_, _, _| ())).await;
+    assert_eq!(source.cluster_operations().await, Ok(1 << acl::ALTER));
+    assert_eq!(source.may_write_markers("t").await, Ok(None));
 }
 
 #[tokio::test]

@@ -26,6 +26,18 @@ impl Mirror {
         Ok(problems)
     }
 
+    /// What [`Mirror::sync_acls`] would add. Fails if the user may not add it.
+    pub(crate) async fn plan_acls(&self) -> Result<Vec<String>> {
+        let (topics, wanted, present) = (self.topics().await?, self.wanted_acls().await?, self.target_acls().await?);
+        let is_promoted = is_of_promoted(&topics);
+        let missing = wanted.difference(&present).filter(|acl| !is_promoted(acl));
+        let lines: Vec<String> = missing.map(|acl| format!("add an ACL on the target: {acl}")).collect();
+        if !lines.is_empty() {
+            self.check_target_acls().await?;
+        }
+        Ok(lines)
+    }
+
     /// The source's ACLs as the target is to have them.
     pub(crate) async fn wanted_acls(&self) -> Result<BTreeSet<Acl>> {
         let all = self.source.acls(None).await?;
@@ -39,9 +51,7 @@ impl Mirror {
     }
 
     async fn copy_acls(&self, topics: &[Topic], mode: AclMode) -> Result<Vec<String>> {
-        let promoted: BTreeSet<&str> = topics.iter().filter(|topic| !topic.is_copied()).map(Topic::name).collect();
-        let is_promoted =
-            |acl: &Acl| acl.resource == acl::TOPIC && acl.pattern == acl::LITERAL && promoted.contains(&*acl.name);
+        let is_promoted = is_of_promoted(topics);
         let (mut wanted, present) = (self.wanted_acls().await?, self.target_acls().await?);
         wanted.retain(|acl| !is_promoted(acl));
         let (denials, grants): (Vec<&Acl>, Vec<&Acl>) =
@@ -95,6 +105,11 @@ impl Mirror {
         }
         Ok(())
     }
+}
+
+fn is_of_promoted(topics: &[Topic]) -> impl Fn(&Acl) -> bool {
+    let promoted: BTreeSet<&str> = topics.iter().filter(|topic| !topic.is_copied()).map(Topic::name).collect();
+    move |acl| acl.resource == acl::TOPIC && acl.pattern == acl::LITERAL && promoted.contains(&*acl.name)
 }
 
 /// None: the ACL is not about what this mirror copies.

@@ -15,7 +15,7 @@ use crate::source::printable;
 type Key = (Option<String>, Option<String>, Option<String>, String);
 
 impl Mirror {
-    pub(super) async fn copy_quotas(&self, mode: AclMode) -> Result<Vec<String>> {
+    async fn quota_changes(&self, mode: AclMode) -> Result<Vec<(Key, Option<f64>)>> {
         // With a prefix the target has other tenants, which defaults and the quotas of clients and addresses would hit too.
         let is_shared = !self.config.names.prefix().is_empty();
         let mut wanted: BTreeMap<Key, f64> = BTreeMap::new();
@@ -51,12 +51,25 @@ impl Mirror {
                 present.into_keys().filter(|key| !wanted.contains_key(key) && !is_spared(key)).map(|key| (key, None)),
             );
         }
-        let mut problems = Vec::new();
-        for ((user, client, address, key), rate) in changes {
-            let what = printable(&format!(
-                "the quota {key} of {:?}",
-                [&user, &client, &address].into_iter().flatten().collect::<Vec<_>>()
-            ));
+        Ok(changes)
+    }
+
+    /// The quotas that a copy would set. Fails if the user may not set them.
+    pub(crate) async fn plan_quotas(&self) -> Result<Vec<String>> {
+        let changes = self.quota_changes(AclMode::Add).await?;
+        if !changes.is_empty() {
+            self.check_target_quotas().await?;
+        }
+        let line = |(key, rate): &(Key, Option<f64>)| {
+            format!("set {} to {} on the target", describe(key), rate.unwrap_or_default())
+        };
+        Ok(changes.iter().map(line).collect())
+    }
+
+    pub(super) async fn copy_quotas(&self, mode: AclMode) -> Result<Vec<String>> {
+        let (admin, mut problems) = (self.admin(), Vec::new());
+        for (key, rate) in self.quota_changes(mode).await? {
+            let (what, (user, client, address, key)) = (describe(&key), key);
             match admin
                 .alter_quota(QuotaInfo { user, client, address, tenant: None, rates: vec![QuotaRate { key, rate }] })
                 .await
@@ -70,4 +83,8 @@ impl Mirror {
         }
         Ok(problems)
     }
+}
+
+fn describe((user, client, address, key): &Key) -> String {
+    printable(&format!("the quota {key} of {:?}", [user, client, address].into_iter().flatten().collect::<Vec<_>>()))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use esker_client::ErrorCode;
-use esker_client::native::MirrorChange;
+use esker_client::native::{MirrorChange, MirrorState};
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 
@@ -46,13 +46,21 @@ impl TopicSync {
         names.extend(following.filter(|topic| with_configs || has_grown(topic)).map(|topic| topic.at_source.as_str()));
         let configs = mirror.source.topic_configs(&names).await?;
         let (mut problems, mut described) = (Vec::new(), Vec::new());
+        let returned = topics.iter().filter(|topic| topic.state() == MirrorState::ReadOnly);
+        problems.extend(returned.filter(|topic| topic.check_source(&layout).is_ok()).map(Topic::advice));
         for (name, configs) in names.into_iter().zip(configs) {
             match configs {
                 Ok(configs) => {
                     self.note_timers(mirror, name, &configs);
                     described.push((name, configs));
                 }
-                Err(error) => problems.push(format!("topic {name}: {}", Error::from(error))),
+                Err(error) => {
+                    // Read is enough to copy the records.
+                    if error.is_denied() && !known.contains_key(name) {
+                        described.push((name, Configs::keeping_everything()));
+                    }
+                    problems.push(format!("topic {name}: {}", Error::from(error)));
+                }
             }
         }
         // All topics are created first, because a timer topic needs its target.
@@ -74,20 +82,32 @@ impl TopicSync {
         Ok(problems)
     }
 
-    /// Before a promotion, after which these configs act: copies those about deletion and timers, or fails.
-    pub async fn finish(&mut self, mirror: &Mirror, topic: &Topic, configs: &Configs, dry_run: bool) -> Result<()> {
+    /// Before a promotion, after which these configs act: copies those about deletion and timers, or fails. Returns
+    /// the changes.
+    pub async fn finish(
+        &mut self,
+        mirror: &Mirror,
+        topic: &Topic,
+        configs: &Configs,
+        dry_run: bool,
+    ) -> Result<Vec<String>> {
         self.note_timers(mirror, &topic.at_source, configs);
-        let Some((topic, current)) = read(mirror, &topic.at_source).await? else { return Ok(()) };
-        // Without DescribeConfigs, nothing can be compared.
+        let Some((topic, current)) = read(mirror, &topic.at_source).await? else { return Ok(Vec::new()) };
         if !current.effective.contains_key("cleanup.policy") {
-            return Ok(());
+            return Err(Error::Rejected("comparing its configs requires DescribeConfigs on the target".to_owned()));
         }
         let plan = plan(mirror, &topic, configs, &current)?;
         // It can be an archive from before cluster.version 11, so only `run` gives it a limit.
         let is_unlimited = current.effective.get("cleanup.policy").is_some_and(|policy| policy == "delete")
             && RETENTION.iter().all(|key| current.effective.get(*key).is_some_and(|limit| limit == "-1"));
         alter(mirror, &topic, &plan.deleting, DELETING, dry_run || is_unlimited).await?;
-        alter(mirror, &topic, &plan.timers, "the timer configs", dry_run).await
+        alter(mirror, &topic, &plan.timers, "the timer configs", dry_run).await?;
+        let changes = plan.deleting.0.iter().filter(|_| !is_unlimited).chain(&plan.timers.0);
+        let line = |(key, value): (&String, &Option<String>)| match value {
+            Some(value) => format!("set {key}={value} for {} on the target", topic.name()),
+            None => format!("reset {key} for {} on the target", topic.name()),
+        };
+        Ok(changes.map(line).collect())
     }
 
     fn note_timers(&mut self, mirror: &Mirror, name: &str, configs: &Configs) {

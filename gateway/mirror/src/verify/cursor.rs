@@ -5,7 +5,7 @@ use std::iter::Peekable;
 use std::ops::Range;
 
 use esker_client::{ReadError, Reader, ReaderConfig, Start};
-use esker_gateway_core::mirror::decided;
+use esker_gateway_core::mirror::{FetchSize, Stall, decided};
 use esker_kafka::code;
 use esker_types::{AllRules, Offset};
 use esker_wire::batch::{Batch, BatchError, BatchHeader, DecodeLimits, Record, Records, split};
@@ -16,8 +16,6 @@ use crate::mirror::Mirror;
 use crate::retry::Retry;
 use crate::source::{Source, SourceError};
 
-const FETCH_BYTES: usize = 4 << 20;
-
 pub struct Cursor {
     origin: Origin,
     name: String,
@@ -26,6 +24,7 @@ pub struct Cursor {
     batch: Option<Batch>,
     records: Option<Peekable<Records>>,
     has_append_time: bool,
+    size: FetchSize,
 }
 
 enum Origin {
@@ -58,7 +57,7 @@ impl Cursor {
     }
 
     fn new(origin: Origin, name: String, range: Range<Offset>) -> Self {
-        Self { origin, name, range, batch: None, records: None, has_append_time: false }
+        Self { origin, name, range, batch: None, records: None, has_append_time: false, size: FetchSize::default() }
     }
 
     /// The next batch, if none of its records was taken and all are in the range.
@@ -123,10 +122,12 @@ impl Cursor {
                 }
             },
         };
+        let mut retry = Retry::default();
         while batches.is_empty() && *next < self.range.end {
-            let from = *next;
-            let (committed, end) = Retry::run(source, || committed_batches(source, topic, index, from)).await?;
-            (*batches, *next) = (committed, end);
+            match committed_batches(source, topic, index, *next, &mut self.size).await {
+                Ok((committed, end)) => (*batches, *next, retry) = (committed, end, Retry::default()),
+                Err(error) => retry.after(error, source).await?,
+            }
         }
         Ok(batches.pop_front())
     }
@@ -138,15 +139,16 @@ async fn committed_batches(
     topic: &str,
     index: u32,
     from: Offset,
+    size: &mut FetchSize,
 ) -> Result<(VecDeque<Batch>, Offset)> {
     let route = source.layout().route(topic, index)?;
-    let no_progress =
-        || SourceError::rejected(format!("Fetch of {route} at offset {from}"), code::OFFSET_NOT_AVAILABLE);
-    let log = source.fetch_stored(&route, from, FETCH_BYTES).await?.ok_or_else(no_progress)?;
+    let no_progress = || SourceError::rejected(format!("{route}: {}", Stall::Empty(from)), code::OFFSET_NOT_AVAILABLE);
+    let log = source.fetch_stored(&route, from, size.bytes()).await?.ok_or_else(no_progress)?;
     let failed = |error: &dyn std::error::Error| Error::Rejected(format!("source: {route}: {error}"));
     // The range can start inside a batch.
     let first = BatchHeader::parse(&log.records).map_or(from, |header| header.base_offset.clamp(0, from));
     let copy = decided::<AllRules>(first, &log, usize::MAX).map_err(|error| failed(&error))?;
+    size.observe(copy.end > from);
     if copy.end <= from {
         return Err(no_progress().into());
     }

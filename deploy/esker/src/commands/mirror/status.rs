@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use esker_console::text;
 use esker_mirror::{Mirror, PartitionStatus, TopicStatus};
 use serde_json::json;
@@ -13,16 +13,41 @@ use crate::commands::table;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+/// `--wait` fails if the same obstacle lasts this long.
+const STALLED_AFTER: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+struct Obstacle(Option<(String, Duration)>);
+
+impl Obstacle {
+    /// `key` identifies what keeps the mirror from advancing at the time `now`. Returns whether that has lasted too long.
+    fn has_lasted(&mut self, now: Duration, key: Option<String>) -> bool {
+        self.0 = key.map(|key| self.0.take().filter(|(known, _)| *known == key).unwrap_or((key, now)));
+        self.0.as_ref().is_some_and(|(_, since)| now.saturating_sub(*since) >= STALLED_AFTER)
+    }
+}
+
+/// The first topic or partition that no process is copying.
+fn uncopied(topics: &[TopicStatus]) -> Option<String> {
+    topics.iter().filter(|topic| topic.is_copied()).find_map(|topic| {
+        let idle = topic.partitions.iter().find(|one| one.stopped.is_some() || one.reported_seconds_ago.is_none());
+        let idle = idle.map(|one| format!("{}/{} at offset {}", topic.topic, one.partition, one.target_end));
+        idle.or_else(|| topic.lag_records.is_none().then(|| topic.topic.clone()))
+    })
+}
 
 pub async fn live(mirror: &Mirror, wait: Option<Duration>, output: &Output) -> Result<()> {
     let Some(wait) = wait else { return show(&mirror.status(true).await?, output) };
     let (started, mut told) = (Instant::now(), Instant::now());
     // The source's ends at the first look. A busy source is always ahead of the target.
-    let mut goals = BTreeMap::new();
+    let (mut goals, mut obstacle) = (BTreeMap::new(), Obstacle::default());
     loop {
         let is_due = told.elapsed() >= PROGRESS_INTERVAL;
         let topics = match mirror.status(is_due).await {
             Err(error) if error.retriable() && started.elapsed() < wait => {
+                if obstacle.has_lasted(started.elapsed(), Some(String::new())) {
+                    return Err(error.into());
+                }
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -30,6 +55,19 @@ pub async fn live(mirror: &Mirror, wait: Option<Duration>, output: &Output) -> R
         };
         ensure!(!topics.is_empty(), "no topic of the source matches `topics`, or the mirror's user may describe none");
         let behind = topics.iter().filter(|topic| topic.is_copied() && !has_reached(topic, &mut goals)).count();
+        if let Some(topic) = topics.iter().find(|topic| topic.note.is_some() && topic.lag_records != Some(0)) {
+            show(&topics, output)?;
+            bail!(
+                "{} is {} and cannot catch up; to wait for the others, add it to `exclude`",
+                topic.topic,
+                topic.state
+            );
+        }
+        let uncopied = uncopied(&topics);
+        if obstacle.has_lasted(started.elapsed(), uncopied.clone()) {
+            show(&topics, output)?;
+            bail!("no process is copying {}: start `esker mirror run`, or read its log", uncopied.unwrap_or_default());
+        }
         if behind == 0 || started.elapsed() >= wait {
             show(&topics, output)?;
             ensure!(behind == 0, "timed out with {} behind the source", text::count(behind, "topic"));
@@ -96,6 +134,16 @@ pub fn show(topics: &[TopicStatus], output: &Output) -> Result<()> {
             let more = if partitions.len() > 1 { format!(" and {} more", partitions.len() - 1) } else { String::new() };
             println!("stopped: {topic}/{}{more}: {}", partitions[0], text::on_a_line(reason));
         }
+        for topic in topics {
+            topic.note.iter().for_each(|note| println!("{note}"));
+            if let Some(back) = topic.back.as_ref().filter(|back| back.running == Some(true)) {
+                println!(
+                    "`back` is copying {}: the source lacks {}",
+                    topic.topic,
+                    text::count(back.lag_records, "offset")
+                );
+            }
+        }
         if topics.iter().any(|topic| topic.state == "missing") {
             eprintln!(
                 "`esker mirror run` creates missing topics; if they stay missing, `esker mirror check` gives the reason"
@@ -105,4 +153,17 @@ pub fn show(topics: &[TopicStatus], output: &Output) -> Result<()> {
     let count: usize = stopped.values().map(Vec::len).sum();
     ensure!(count == 0, "the mirror has stopped in {}", text::count(count, "partition"));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unchanged_obstacle_ends_the_wait() {
+        let mut obstacle = Obstacle::default();
+        let seen = [(0, Some("a")), (70, Some("b")), (80, None), (140, Some("b")), (200, Some("b"))];
+        let ended = seen.map(|(now, key)| obstacle.has_lasted(Duration::from_secs(now), key.map(str::to_owned)));
+        assert_eq!(ended, [false, false, false, false, true]);
+    }
 }
