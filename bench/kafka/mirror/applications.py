@@ -12,6 +12,7 @@ from pathlib import Path
 import connect
 from cases import transact
 from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import ResourceType
 from harness.failure import PATIENCE, Failure, wait_for
 from scene import Scene, expect
 from side import Side, output
@@ -83,6 +84,31 @@ def groups(scene: Scene) -> str:
         read[name] += member(new.bootstrap, topic, f"groups-{name}", len(wanted) - len(read[name]))
         expect(f"{name} skips or repeats records", sorted(read[name], key=lambda position: position[0]), wanted)
     return f"{', '.join(members)} each read {len(wanted)} records once and in order"
+
+
+def share_group(scene: Scene) -> str:
+    old, new, topic, group = scene.old, scene.new, "pending-jobs", "pending-workers"
+    if scene.source.version.startswith("3."):
+        return "skipped: this Kafka has no share groups"
+
+    def work(side: Side, count: int) -> list[str]:
+        options = ["--topic", topic, "--group", group, "--max-messages", str(count)]
+        return sorted(scene.tool(side, "consumer.ConsoleShareConsumer", *options).split())
+
+    finished, pending = ([f"{name}-{number:03}" for number in range(count)] for name, count in (("finished", 10), ("pending", 100)))
+    old.create(topic, PARTITIONS, replicas=1)
+    old.alter(group, {"share.auto.offset.reset": "earliest"}, ResourceType.GROUP)
+    write(old, topic, finished)
+    expect("Kafka delivers other jobs", work(old, len(finished)), finished)
+    write(old, topic, pending)
+    scene.configure("pending")
+    scene.run()
+    scene.catch_up(topic)
+    expect("promote does not name the share group", f"share group {group}" in scene.refusal("promote", topic), True)
+    scene.mirror("move-group", group)
+    scene.mirror("promote", topic)
+    expect("Esker delivers other jobs", work(new, len(pending)), pending)
+    return f"a share group gets its {len(pending)} pending jobs, and none that it had finished"
 
 
 def running(process: subprocess.Popen[bytes]) -> None:

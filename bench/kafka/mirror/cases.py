@@ -235,11 +235,11 @@ def unreplicated(scene: Scene) -> str:
             producer.produce(topic, value, on_delivery=lambda error, _: errors.append(error))
         producer.flush(PATIENCE)
         expect("a write failed", errors, [None] * len(values))
-        command = [scene.cluster.esker, "mirror", "promote", scene.file, topic, "--producers-stopped", *scene.connect]
+        # With groups to copy, the plan would wait until Kafka has removed the stalled broker.
+        command = [scene.cluster.esker, "mirror", "promote", scene.file, topic, "--producers-stopped", "--set=groups=", *scene.connect]
         status = scene.spawn("promote", *command).wait(2 * PATIENCE)
     finally:
         follower.send_signal(signal.SIGCONT)
-    # The stalled broker also delays the copy of group offsets, during which the records can arrive by luck. The warning reveals that.
     printed = (scene.directory / "promote.log").read_text()
     if status or "grew after the fence" in printed:
         raise Failure("promote does not wait for the source's log end", printed)

@@ -15,15 +15,18 @@ import applications
 import backfill
 import cases
 import manual
+import round_trip
 import settings
 import standby
+import tiered
 from cluster import Cluster
 from scene import Scene
-from source import CLEANS_EVERY_SECOND, LIGHT, NEVER_CLEANS, Source
+from source import CLEANS_EVERY_SECOND, LIGHT, NEVER_CLEANS, ONE_NODE, Source
 
 CHECKS = {case.__name__: case for case in [
     cases.copy, cases.promote, applications.groups, applications.streams, applications.flink, settings.settings, cases.back, cases.share,
     manual.manual, cases.unreplicated, cases.diverge, cases.archive, aged_reads.aged, standby.standby,
+    applications.share_group, round_trip.round_trip, tiered.tiered,
 ]}
 MEASUREMENTS = {case.__name__: case for case in [backfill.backfill, backfill.wide]}
 
@@ -49,7 +52,8 @@ def arguments() -> argparse.Namespace:
 def passes(name: str, args: argparse.Namespace, directory: Path, source: Source) -> bool:
     directory.mkdir()
     options = {"tail-cache": "0"} if name == "aged" else {}
-    cluster = (backfill.Production if name in MEASUREMENTS else Cluster)(args.esker, directory, options)
+    kind = backfill.Production if name in MEASUREMENTS else round_trip.Secured if name == "round_trip" else Cluster
+    cluster = kind(args.esker, directory, options)
     scene, started = Scene(args, directory, source, cluster), time.monotonic()
     try:
         cluster.start()
@@ -68,7 +72,8 @@ def passes(name: str, args: argparse.Namespace, directory: Path, source: Source)
 
 def source_properties(name: str) -> str:
     """Empty if the case does not use Kafka."""
-    return {"aged": NEVER_CLEANS, "standby": ""}.get(name, CLEANS_EVERY_SECOND)
+    special = {"aged": NEVER_CLEANS, "standby": "", "share_group": ONE_NODE, "round_trip": ONE_NODE, "tiered": tiered.TIERED}
+    return special.get(name, CLEANS_EVERY_SECOND)
 
 
 def main() -> int:
@@ -78,6 +83,8 @@ def main() -> int:
     for number, (properties, names) in enumerate(itertools.groupby(args.only, source_properties)):
         source = Source(args.libs, directory / f"kafka-{number}", [] if "backfill" in args.only else LIGHT, properties)
         try:
+            if properties == tiered.TIERED:
+                tiered.compile_tier(args.libs, source.directory)
             if properties:
                 source.start()
             failed += [name for name in names if not passes(name, args, directory / name, source)]

@@ -54,6 +54,17 @@ log.cleaner.dedupe.buffer.size=8388608
 log.initial.task.delay.ms=1000
 log.retention.check.interval.ms=1000
 """
+# For cases that change the whole cluster, and need no replication.
+ONE_NODE = """\
+default.replication.factor=1
+offsets.topic.replication.factor=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+share.coordinator.state.topic.num.partitions=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+broker.session.timeout.ms=60000
+"""
 # The reference of the differential test, which holds the whole history. The last line is the default from Kafka 4.0 on.
 NEVER_CLEANS = f"""\
 log.cleaner.enable=false
@@ -72,24 +83,25 @@ class Source:
         directory.mkdir()
         self.directory, self.java = directory, ["java", "-Xmx1g", *options, "-cp", f"{libs}/*"]
         self.version = next(libs.glob("kafka-clients-*.jar")).stem.removeprefix("kafka-clients-")
+        self.nodes = NODES[:1] if ONE_NODE in properties else NODES
         addresses = iter(loopback_addresses(3 * len(NODES)))
-        self.addresses, self.scram, controllers = ({node: next(addresses) for node in NODES} for _ in range(3))
+        self.addresses, self.scram, controllers = ({node: next(addresses) for node in self.nodes} for _ in range(3))
         self.bootstrap = ",".join("{}:{}".format(*address) for address in self.addresses.values())
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         voters = ",".join(f"{node}@{host}:{port}" for node, (host, port) in controllers.items())
-        for node in NODES:
+        for node in self.nodes:
             broker, scram, controller = ("{}:{}".format(*each[node]) for each in (self.addresses, self.scram, controllers))
             text = PROPERTIES.format(node=node, voters=voters, broker=broker, scram=scram, controller=controller, data=self.data(node))
-            (directory / f"{node}.properties").write_text(text + properties)
+            (directory / f"{node}.properties").write_text(text + properties.format(directory=directory))
 
     def data(self, node: int) -> Path:
         return self.directory / f"data-{node}"
 
     def start(self) -> None:
-        for node in NODES:
+        for node in self.nodes:
             arguments = ["format", "-t", "bWlycm9yLXNvdXJjZS0wMQ", "-c", str(self.directory / f"{node}.properties")]
             subprocess.run([*self.java, "kafka.tools.StorageTool", *arguments], check=True, capture_output=True)
-        self.launch(NODES)
+        self.launch(self.nodes)
 
     def launch(self, nodes: list[int]) -> None:
         for node in nodes:

@@ -3,6 +3,7 @@
 mod cut_over;
 mod deletion;
 mod divergence;
+mod second_try;
 mod security;
 
 use std::collections::BTreeMap;

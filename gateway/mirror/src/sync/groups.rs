@@ -93,7 +93,7 @@ impl GroupSync {
 
     async fn copy(&mut self, mirror: &Mirror, topics: &BTreeMap<String, Topic>) -> Round {
         let mut round = Round::default();
-        if topics.is_empty() {
+        if topics.is_empty() || mirror.config.names.group_patterns().is_empty() {
             return round;
         }
         let (mut groups, failure) = mirror.source.groups().await;

@@ -128,7 +128,7 @@ async fn a_cluster_moves_in_with_its_offsets_and_can_move_back() {
     commit(&new, "billing", "prices", 4).await;
     let plan = target.ok(&["mirror", "back", file, "prices", "--finish", "--dry-run"]);
     assert!(
-        plan.contains("would copy 2 offsets of prices") && plan.contains("would commit 1 offsets of group billing"),
+        plan.contains("would copy 2 offsets of prices") && plan.contains("would commit 1 offset of group billing"),
         "{plan}"
     );
     assert_eq!((acl_count(&old).await, offsets(&old, "prices").await.len()), (5, 3));
