@@ -2,6 +2,8 @@
 
 mod writer;
 
+use esker_types::ErrorCode;
+use esker_types::error::ErrorInfo;
 use esker_types::opcode::client as op;
 use esker_wire::native::{
     CreateMirror, CreatedTopic, Done, KeyValue, ListMirrors, ListedMirrors, MirrorChange, MirrorOffset, MirrorOffsets,
@@ -15,6 +17,8 @@ use crate::error::Error;
 
 /// Bytes of offsets after which a request ends: the gateway accepts 256 KiB.
 const OFFSET_BYTES_MAX: usize = 192 << 10;
+/// So many fit with the longest topic name.
+const SHARE_OFFSETS_MAX: usize = 500;
 
 impl Admin {
     /// Creates a topic that is a mirror of `source` from the start, in state `Following`. Requires Create and Alter.
@@ -122,6 +126,24 @@ impl Admin {
         version: &mut u64,
     ) -> Result<Option<Vec<Option<i64>>>, Error> {
         self.send_offsets(group, offsets, Some(version)).await
+    }
+
+    /// Creates or resets a share group without members, with its start offsets at the source. Requires Read on the group
+    /// and on the topics, which must be mirrors. Returns the stored offsets, each at most the end of the mirrored records.
+    pub async fn mirror_share_offsets(&self, group: &str, offsets: &[MirrorOffset]) -> Result<Vec<i64>, Error> {
+        let mut stored = Vec::with_capacity(offsets.len());
+        for part in offsets.chunks(SHARE_OFFSETS_MAX) {
+            let mut request = MirrorOffsets::default();
+            (request.group, request.share_offsets) = (group.to_owned(), part.to_vec());
+            let call = Call::new("mirror share offsets", op::CALL_MIRROR_OFFSETS, &request);
+            let response: MirroredOffsets = self.ask_coordinator_of(group, call).await?;
+            if response.stored.is_empty() {
+                let reason = "the gateway cannot move share groups: upgrade it";
+                return Err(Error::Refused(ErrorInfo::new(ErrorCode::NewerVersion, reason).into()));
+            }
+            stored.extend(response.stored);
+        }
+        Ok(stored)
     }
 
     async fn send_offsets(

@@ -222,7 +222,8 @@ fn table(path: &Path) -> Result<toml::Table, String> {
     let mut table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let hint = if is_client_file() { "; name a Kafka client configuration *.properties" } else { "" };
-        format!("line {} is not valid TOML: {}{hint}", before.split('\n').count(), one_line(error.message()))
+        let reason = esker_text::pasted_hint(&text, before.len()).unwrap_or_else(|| one_line(error.message()));
+        format!("line {} is not valid TOML: {reason}{hint}", before.split('\n').count())
     })?;
     let directory = path.parent().unwrap_or(Path::new(""));
     for key in PATH_KEYS {

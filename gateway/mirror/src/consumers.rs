@@ -103,7 +103,7 @@ impl Mirror {
                 continue;
             }
             for topic in consumed {
-                match self.admin().describe_subscription(topic.name(), &name).await {
+                let moved = match self.admin().subscription_status(topic.name(), &name).await {
                     Err(error) if error.code() == Some(ErrorCode::UnknownGroup) => {
                         return Err(Error::Rejected(format!(
                             "cannot promote {}: share group {shown} would start at the end and skip its pending records; \
@@ -111,7 +111,15 @@ impl Mirror {
                             topic.name()
                         )));
                     }
-                    described => drop(described?),
+                    moved => moved?,
+                };
+                let start = |index| offsets.get(&(topic.at_source.clone(), index)).map(|(start, _)| *start);
+                if moved.iter().any(|at| start(at.partition).is_some_and(|start| start < at.start_offset)) {
+                    progress(&format!(
+                        "note: share group {shown} is ahead of the source in {}; if it started on the target without \
+                         `esker mirror move-group`, it has skipped records",
+                        topic.name()
+                    ));
                 }
             }
         }

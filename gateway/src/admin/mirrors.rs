@@ -1,5 +1,6 @@
 //! Mirror topics: their states, and the group offsets that are copied for them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use esker_wire::native::{self, Done, ListedMirrors, MirrorOffset, MirrorPartitio
 
 use super::topics::{self, Created, NewTopic, Options};
 use super::trash::topic_id;
-use super::{Caller, Refusal, groups};
+use super::{Caller, Refusal, groups, share};
 use crate::cluster::unknown_topic;
 use crate::gateway::Gateway;
 use crate::read::owners;
@@ -196,6 +197,25 @@ pub async fn copy_offsets(
     };
     response.stored = stored.into_iter().zip(outcomes.unwrap_or_default()).map(shown).collect::<Result<_, _>>()?;
     Ok(response)
+}
+
+/// Creates or resets a share group without members. Requires Read on the group and on the topics.
+pub async fn copy_share_offsets(
+    caller: Caller<'_>,
+    group: &str,
+    offsets: Vec<MirrorOffset>,
+) -> Result<MirroredOffsets, Refusal> {
+    caller.authorize(Operation::Read, Resource::Group(group))?;
+    offsets.iter().try_for_each(|at| caller.authorize(Operation::Read, Resource::Topic(&at.topic)))?;
+    check_version(caller.gateway).map_err(Refusal::Invalid)?;
+    let (mut response, mut starts) = (MirroredOffsets::default(), BTreeMap::<String, BTreeMap<i32, Offset>>::new());
+    for at in clamped(caller.gateway, offsets).await.map_err(Refusal::Invalid)? {
+        response.stored.push(at.offset);
+        starts.entry(at.topic).or_default().insert(at.partition, at.offset);
+    }
+    caller.groups.coordinator_of(group).await?;
+    let failure = share::reset(caller, group, &starts).await?.into_iter().flatten().find_map(Result::err);
+    failure.map_or(Ok(response), |error| Err(Refusal::Invalid(error)))
 }
 
 /// Limits each offset to the end of the mirrored records (M7).

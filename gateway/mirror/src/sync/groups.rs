@@ -97,7 +97,7 @@ impl GroupSync {
             return round;
         }
         let (mut groups, failure) = mirror.source.groups().await;
-        groups.retain(|group| mirror.config.names.has_group(&group.name) && has_offsets(group));
+        groups.retain(|group| mirror.config.names.has_group(&group.name) && !group.is_share());
         if let Some(error) = failure {
             round.has_retriable = error.retriable();
             round.problems.push(Error::from(error).to_string());
@@ -143,14 +143,11 @@ impl Mirror {
                         "the source has no group {group:?} that the mirror's user may describe"
                     )));
                 };
-                if !has_offsets(&found) {
-                    return Err(Error::Rejected(format!(
-                        "{group} is a {} group, whose state cannot be copied",
-                        found.protocol_type
-                    )));
-                }
                 if found.has_members {
                     return Ok(None);
+                }
+                if found.is_share() {
+                    return copy_share_group(self, &topics, &found).await.map(Some);
                 }
                 let mut known = Known::default();
                 let copied = copy_group(self, &topics, &found, &mut known).await?;
@@ -202,8 +199,35 @@ impl Mirror {
     }
 }
 
-fn has_offsets(group: &SourceGroup) -> bool {
-    group.protocol_type != "share"
+/// Returns the outcome and the number of partitions. A group that exists on a promoted topic stays as it is.
+async fn copy_share_group(
+    mirror: &Mirror,
+    topics: &BTreeMap<String, Topic>,
+    group: &SourceGroup,
+) -> Result<(Copied, usize)> {
+    let (admin, name) = (mirror.admin(), mirror.config.names.on_target(&group.name));
+    let mut existing = admin.list_subscriptions(None).await?;
+    existing.retain(|found| found.name == name);
+    let (mut copied, mut offsets, mut are_copied) = (Copied::default(), Vec::new(), Vec::new());
+    for ((at_source, index), (start, _)) in mirror.source.share_offsets(group).await? {
+        match topics.get(&at_source) {
+            None => copied.other_topics.extend([at_source]),
+            Some(topic) if index >= topic.partitions() => copied.clamped += usize::from(topic.is_copied()),
+            Some(topic) if !topic.is_copied() && existing.iter().any(|at| at.topic == topic.name()) => {
+                copied.local += 1
+            }
+            Some(topic) => {
+                offsets.push(MirrorOffset::new(topic.name(), index, start, ""));
+                are_copied.push(topic.is_copied());
+            }
+        }
+    }
+    let stored = admin.mirror_share_offsets(&name, &offsets).await?;
+    for ((wanted, stored), is_copied) in offsets.iter().zip(stored).zip(are_copied) {
+        *(if is_copied { &mut copied.clamped } else { &mut copied.lowered }) += usize::from(stored < wanted.offset);
+    }
+    let partitions = offsets.len() + copied.local;
+    Ok((copied, partitions))
 }
 
 /// By the name at the source. Offsets of a recreated topic mean nothing in the old one.

@@ -251,6 +251,10 @@ pub struct MirrorOffsets {
     /// them even if another copy is newer.
     #[prost(uint64, optional, tag = "3")]
     pub version: Option<u64>,
+    /// Instead of `offsets`: the start offsets of a share group, which replace those that it has here. An older gateway
+    /// ignores them, and returns no `stored`.
+    #[prost(message, repeated, tag = "4")]
+    pub share_offsets: Vec<MirrorOffset>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]

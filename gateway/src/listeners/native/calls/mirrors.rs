@@ -21,6 +21,9 @@ pub async fn create(caller: Caller<'_>, request: CreateMirror, client_id: &str) 
 }
 
 pub async fn copy_offsets(caller: Caller<'_>, request: MirrorOffsets) -> Result<MirroredOffsets, ErrorInfo> {
-    let copied = mirrors::copy_offsets(caller, &request.group, request.offsets, request.version).await;
+    let copied = match request.share_offsets.is_empty() {
+        true => mirrors::copy_offsets(caller, &request.group, request.offsets, request.version).await,
+        false => mirrors::copy_share_offsets(caller, &request.group, request.share_offsets).await,
+    };
     copied.map_err(|refusal| failed(caller, &request.group, refusal))
 }
