@@ -178,7 +178,8 @@ HARMLESS_COMMANDS = {
 HARMLESS_CONFIGS = {
     "has no effect": "min.insync.replicas, compression.gzip.level, compression.lz4.level, compression.zstd.level, file.delete.delay.ms, "
                      "flush.messages, flush.ms, follower.replication.throttled.replicas, index.interval.bytes, preallocate, "
-                     "leader.replication.throttled.replicas, local.retention.bytes, message.timestamp.before.max.ms, "
+                     "leader.replication.throttled.replicas, local.retention.bytes, max.decompressed.message.bytes, "
                      "remote.log.copy.disable, remote.log.delete.on.disable, remote.storage.enable, segment.index.bytes, "
-                     "segment.jitter.ms, unclean.leader.election.enable",
+                     "segment.jitter.ms, unclean.leader.election.enable, remote.copy.lag.bytes, remote.copy.lag.ms",
+    "can only make a write fail": "message.timestamp.before.max.ms",
 }

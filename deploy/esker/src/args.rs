@@ -168,9 +168,12 @@ pub struct Standalone {
     /// Listen address of the Kafka API (TCP); `off` disables it
     #[arg(long, default_value = "127.0.0.1:9092")]
     pub kafka: String,
-    /// Create topics automatically, with 4 partitions. Applies only to a new data directory
+    /// Create topics automatically. Applies only to a new data directory
     #[arg(long)]
     pub auto_create_topics: bool,
+    /// Default number of partitions of a topic (num.partitions). Applies only to a new data directory [default: 1, or 4 with --auto-create-topics]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub default_partitions: Option<u32>,
     /// Listen address for health checks and metrics; on loopback, also for the console
     #[arg(long, default_value = "127.0.0.1:8080")]
     pub http: String,

@@ -100,7 +100,7 @@ apis! {
     Heartbeat 12 heartbeat 0..=4 flexible 4;
     LeaveGroup 13 leave_group 0..=5 flexible 4;
     SyncGroup 14 sync_group 0..=5 flexible 4;
-    DescribeGroups 15 describe_groups 0..=5 flexible 5;
+    DescribeGroups 15 describe_groups 0..=6 flexible 5;
     ListGroups 16 list_groups 0..=5 flexible 3;
     SaslHandshake 17 sasl_handshake 0..=1 flexible 2;
     ApiVersions 18 api_versions 0..=4 flexible 3;

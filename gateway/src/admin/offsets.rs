@@ -92,9 +92,15 @@ pub async fn delete(caller: Caller<'_>, group: &str, topics: &ByTopic) -> Result
     let (mut checked, mut partitions) = (Vec::new(), Vec::new());
     for topic in topics {
         let allowed = caller.allows(Operation::Read, Resource::Topic(&topic.0));
-        checked.extend(topic.1.iter().map(|_| if allowed { Ok(()) } else { Err(ErrorCode::NotAuthorized) }));
-        if allowed {
-            partitions.extend(each_partition(topic));
+        for &index in &topic.1 {
+            checked.push(match allowed {
+                false => Err(ErrorCode::NotAuthorized),
+                true if exists(caller, &topic.0, index) => {
+                    partitions.push((topic.0.clone(), index));
+                    Ok(())
+                }
+                true => Err(ErrorCode::UnknownPartition),
+            });
         }
     }
     match forward(caller, request(partitions)).await {

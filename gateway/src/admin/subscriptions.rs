@@ -150,7 +150,7 @@ pub async fn describe(caller: Caller<'_>, request: SubscriptionName) -> Result<S
             [OFFSET_RESET, SHARE_HEARTBEAT_INTERVAL, SHARE_SESSION_TIMEOUT].contains(&name)
                 || name.starts_with("share.assign")
         };
-        let applying = settings.queue_settings(record.kind);
+        let applying = settings.queue_settings(record.kind).filter(|setting| !setting.name.starts_with("consumer."));
         let applying =
             applying.filter(|setting| record.kind == SubscriptionKind::Share || !is_of_members(setting.name));
         info.settings =

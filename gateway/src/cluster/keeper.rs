@@ -279,6 +279,7 @@ fn partition_news(state: &State, partition: PartitionId) -> Option<PartitionNews
             bytes_max: effective.max_message_bytes,
             append_time: effective.timestamp_type == TimestampType::LogAppendTime,
             ahead_ms_max: effective.timestamp_after_max_ms,
+            age_ms_max: topic.settings.timestamp_before_max_ms(),
             compression: compression_of(effective.compression_type),
             keyed: effective.cleanup_policy.compacts(),
             timers: topic.settings.forwarding().is_some(),

@@ -122,6 +122,8 @@ impl GroupsConfig {
             consumer_session_timeout: self.consumer_session_timeout.0,
             consumer_heartbeat_interval: self.consumer_heartbeat_interval.0,
             snapshot_bytes: self.snapshot_bytes.as_usize(),
+            // As in Kafka 4.4.
+            initial_epoch: 1,
             ..groups::Config::default()
         }
     }

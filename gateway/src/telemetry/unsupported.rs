@@ -37,6 +37,13 @@ impl Unsupported {
         registry.register("kafka_unsupported_requests", help, self.requests.clone());
     }
 
+    /// Logs a request that is too large or malformed.
+    pub fn log_invalid(&self, from: SocketAddr, reason: &dyn std::fmt::Display) {
+        if self.warnings.admits(&format!("{} invalid", from.ip()), Instant::now()) {
+            tracing::warn!(%from, %reason, "closed a Kafka connection: invalid request");
+        }
+    }
+
     pub fn record(&self, from: SocketAddr, header: &RequestHeader) {
         let label =
             |number: i16, max| if (0..=max).contains(&number) { number.to_string() } else { "other".to_owned() };

@@ -10,6 +10,7 @@ use esker_wire::batch::{Batch, BatchError, BatchHeader, BatchLimits, Compression
 use tokio::sync::oneshot;
 
 use super::WritePath;
+use super::timestamps::Window;
 use crate::storage::partition::Handle;
 use crate::telemetry::usage::Amount;
 use crate::write::shard::{Append, Outcome, Room};
@@ -62,8 +63,6 @@ pub async fn submit(path: &WritePath, handle: &Arc<Handle>, batch: Bytes, terms:
     let append_time = rules.append_time || (terms.forwarded && is_ahead());
     let limits = BatchLimits {
         bytes_max: rules.bytes_max as usize,
-        // Where the gateway dates the records, the client's clock does not matter.
-        timestamp_max_ms: if append_time { i64::MAX } else { latest_ms },
         transactional: terms.transaction.is_some(),
         ..BatchLimits::default()
     };
@@ -77,6 +76,16 @@ pub async fn submit(path: &WritePath, handle: &Arc<Handle>, batch: Bytes, terms:
     }
     if !append_time && batch.wants_dating() {
         batch = date(path, batch, limits).await?;
+    }
+    // A forwarded record was accepted once, and must not be lost because it has aged since.
+    let age_ms_max = rules.age_ms_max.filter(|_| !terms.forwarded);
+    if !append_time && (age_ms_max.is_some() || batch.header().largest_ts() > latest_ms) {
+        let window = Window { now_ms, age_ms_max, ahead_ms_max: rules.ahead_ms_max };
+        let unpacked = unpacked(limits.bytes_max);
+        let found = look_inside(path, batch.clone(), move |batch| window.violation(&batch, unpacked)).await?;
+        if let Some((reason, records)) = found {
+            return Err(Refused { error: ErrorInfo::new(ErrorCode::InvalidTimestamp, reason), records });
+        }
     }
     if let Some(wanted) = rules.compression.filter(|wanted| batch.header().compression() != Ok(*wanted)) {
         batch = recompress(path, batch, wanted, limits.bytes_max).await?;

@@ -5,6 +5,7 @@ pub mod asks;
 pub mod mirror;
 pub mod producer_ids;
 pub mod shard;
+mod timestamps;
 
 use std::sync::Arc;
 

@@ -22,7 +22,10 @@ async fn shown(kafka: &mut Kafka, group: &str) -> Vec<(String, String, i8)> {
     };
     let result = answer.results.remove(0);
     assert_eq!((result.error_code, result.resource_name.as_str()), (code::NONE, group));
-    let configs = result.configs.into_iter().filter(|config| config.name.starts_with("consumer."));
+    let configs = result
+        .configs
+        .into_iter()
+        .filter(|config| config.name.starts_with("consumer.") && !config.name.contains(".assign"));
     configs.map(|config| (config.name, config.value.expect("a value"), config.config_source)).collect()
 }
 
@@ -93,6 +96,6 @@ async fn a_groups_times_are_shown_changed_and_told_to_members() {
     assert_eq!(heartbeat_interval(&mut kafka, "g", 0).await, 2_000);
     assert_eq!(heartbeat_interval(&mut kafka, "h", 0).await, 5_000);
     assert_eq!(alter(&mut kafka, "g", heartbeat, None).await, code::NONE);
-    assert_eq!(heartbeat_interval(&mut kafka, "g", 1).await, 5_000, "at the next heartbeat");
+    assert_eq!(heartbeat_interval(&mut kafka, "g", 2).await, 5_000, "at the next heartbeat");
     assert_eq!(shown(&mut kafka, "g").await, [setting(heartbeat, "5000", 5), setting(session, "50000", 8)]);
 }

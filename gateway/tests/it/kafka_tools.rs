@@ -82,7 +82,10 @@ async fn the_metadata_version_is_a_finalized_feature() {
     let request = Request::ApiVersions(api_versions::Request { client_software_name, client_software_version });
     let Response::ApiVersions(answer) = kafka.ask(4, request).await else { panic!("another answer") };
     let features: Vec<_> = answer.finalized_features.iter().map(|f| (f.name.as_str(), f.max_version_level)).collect();
-    assert_eq!(features, [("metadata.version", 25), ("share.version", 2), ("transaction.version", 2)]);
+    assert_eq!(
+        features,
+        [("group.version", 1), ("metadata.version", 25), ("share.version", 2), ("transaction.version", 2)]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -39,6 +39,7 @@ mod kafka_tools;
 mod kafka_topics;
 mod kafka_transactions;
 mod kafka_transactions_fuzz;
+mod kafka_validation;
 mod lost_markers;
 mod mirror;
 mod moves;

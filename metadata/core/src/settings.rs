@@ -139,6 +139,11 @@ impl TopicSettings {
         }
     }
 
+    /// `message.timestamp.before.max.ms`. None: records of any age are accepted.
+    pub fn timestamp_before_max_ms(&self) -> Option<i64> {
+        kept::chosen(&self.kept, kept::TIMESTAMP_BEFORE)?.parse().ok().filter(|ms| *ms < i64::MAX)
+    }
+
     /// Milliseconds and bytes that are kept, whether anything is deleted or not.
     fn retention(&self, cluster: &TopicDefaults) -> (i64, i64) {
         (

@@ -210,7 +210,8 @@ async fn start_metadata(
     (config.listen, config.advertised) = (METADATA_LINK.to_owned(), String::new());
     config.data_dir = args.data.join("metadata");
     let quorum = quorum_of(args.bookies);
-    let default_partitions = if args.auto_create_topics { AUTO_CREATED_PARTITIONS } else { 1 };
+    let default_partitions =
+        args.default_partitions.unwrap_or(if args.auto_create_topics { AUTO_CREATED_PARTITIONS } else { 1 });
     let birth = Birth { cluster: None, quorum, auto_create_topics: args.auto_create_topics, default_partitions };
     let deps = esker_metadata::Deps {
         network: inside.network(Role::Metadata, &config.node_name),

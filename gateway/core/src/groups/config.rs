@@ -34,6 +34,8 @@ pub struct Config {
     /// Session and heartbeat interval of members of the consumer protocol: there the coordinator decides.
     pub consumer_session_timeout: Duration,
     pub consumer_heartbeat_interval: Duration,
+    /// The epoch of a consumer or share group before its first member joins.
+    pub initial_epoch: i32,
     /// A snapshot is begun when so many bytes, or twice the live state, were appended since the last.
     pub snapshot_bytes: usize,
 }
@@ -56,6 +58,7 @@ impl Default for Config {
             expiry_interval: Duration::from_secs(60),
             consumer_session_timeout: Duration::from_secs(45),
             consumer_heartbeat_interval: Duration::from_secs(5),
+            initial_epoch: 0,
             snapshot_bytes: 1 << 20,
         }
     }

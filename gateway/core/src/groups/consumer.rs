@@ -31,7 +31,7 @@ use esker_types::{ErrorCode, Time, TopicId};
 pub use self::assignor::{ASSIGNORS, AssignMember, range, uniform};
 pub use self::classic::by_id;
 pub use self::member::{Assignment, Member, stored};
-use super::api::Commit;
+use super::api::{Commit, CommitOffset};
 use super::config::Config;
 use super::out::Cx;
 use super::topics::Topics;
@@ -121,19 +121,26 @@ impl Consumer {
 
     /// Begins a new epoch: the target is made anew at the next heartbeat.
     fn bump(&mut self, cx: &Cx<'_>) {
-        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        self.epoch = self.epoch.max(cx.config.initial_epoch).checked_add(1).unwrap_or(1);
         self.since_ms = cx.wall;
         self.dirty = true;
     }
 
     /// May this client commit offsets?
-    pub fn check_commit(&self, r: &Commit) -> Result<(), ErrorCode> {
+    pub fn check_commit(&self, topics: &dyn Topics, r: &Commit) -> Result<(), ErrorCode> {
         if r.generation < 0 && self.members.is_empty() {
             return Ok(());
         }
         let member = self.members.get(&r.who.member).ok_or(ErrorCode::UnknownMember)?;
         if !r.knows_epochs && member.classic.is_none() {
             return Err(ErrorCode::UnsupportedVersion);
+        }
+        // A commit can overlap the heartbeat that raises the epoch. That is safe if no other member had the partitions since.
+        let is_kept = |at: &CommitOffset| {
+            topics.topic(&at.topic).is_some_and(|(id, _)| member.has_held_since(r.generation, id, at.partition))
+        };
+        if r.generation < member.epoch && r.offsets.iter().all(is_kept) {
+            return Ok(());
         }
         member.check_epoch(r.generation)
     }

@@ -215,13 +215,21 @@ impl Coordinator {
             Request::ConsumerHeartbeat(r) => r.epoch == super::JOIN_EPOCH,
             _ => false,
         };
-        // Kafka lets offsets of a nameless group be kept, and nothing else.
-        if name.is_empty() && !matches!(request, Request::Commit(_) | Request::Fetch(_)) {
-            let code = match request {
-                Request::ConsumerHeartbeat(_) => ErrorCode::InvalidRequest,
-                _ => ErrorCode::InvalidGroupId,
+        // Kafka lets offsets of a nameless group be kept, and the group be described and deleted.
+        if name.is_empty()
+            && !matches!(
+                request,
+                Request::Commit(_) | Request::Fetch(_) | Request::Describe { .. } | Request::Delete { .. }
+            )
+        {
+            let response = match request {
+                Request::ConsumerHeartbeat(_) => Response::ConsumerHeartbeat(Err(super::Refused {
+                    code: ErrorCode::InvalidRequest,
+                    message: "the group id is empty".to_owned(),
+                })),
+                _ => request.refuse(ErrorCode::InvalidGroupId),
             };
-            return self.out.answer(ticket, request.refuse(code));
+            return self.out.answer(ticket, response);
         }
         if self.bytes >= self.config.state_bytes_max && creates {
             return self.out.answer(ticket, request.refuse(ErrorCode::CoordinatorUnavailable));

@@ -253,7 +253,7 @@ impl Group {
     pub fn check_commit(&mut self, cx: &mut Cx<'_>, r: &Commit) -> Result<(), ErrorCode> {
         match &mut self.kind {
             Kind::Classic(classic) => classic.check_commit(cx, &r.who, r.generation),
-            Kind::Consumer(consumer) => consumer.check_commit(r),
+            Kind::Consumer(consumer) => consumer.check_commit(cx.topics, r),
             Kind::Share(_) => Err(ErrorCode::UnknownGroup),
         }
     }

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use esker_kafka::{Subscription, member_assignment, write_member_assignment};
+use esker_kafka::{Subscription, has_user_data, member_assignment, write_member_assignment};
 use esker_types::{ErrorCode, TopicId};
 use prost::Message;
 
@@ -33,7 +33,15 @@ impl Group {
         };
         let mut consumer = Consumer::new(&self.name, cx.wall);
         if !classic.is_empty() {
-            let found = if cx.topics.protocols_mix() { to_consumer(classic.value(), cx.topics) } else { None };
+            let value = classic.value();
+            if value.members.iter().any(|member| has_user_data(member.assignment.clone())) {
+                let message = format!(
+                    "group {:?} uses a custom assignor, whose data would be lost: switch its members to a default assignor first",
+                    r.group
+                );
+                return Err(Refused { code: ErrorCode::UnknownGroup, message });
+            }
+            let found = if cx.topics.protocols_mix() { to_consumer(value, cx.topics) } else { None };
             let Some((header, members)) = found else {
                 let message = format!("group {:?} is used by members of the classic protocol", r.group);
                 return Err(Refused { code: ErrorCode::UnknownGroup, message });
@@ -104,6 +112,7 @@ fn to_consumer(classic: ClassicValue, topics: &dyn Topics) -> Option<(ConsumerVa
             target: assigned.clone(),
             assigned,
             revoking: Vec::new(),
+            assignment_epochs: Vec::new(),
             classic: Some(ClassicSideValue { session_ms: member.session_ms, protocols: member.protocols }),
         };
         Some((member.member, value))
@@ -130,8 +139,7 @@ fn to_classic(consumer: &Consumer, wall: i64, topics: &dyn Topics) -> Option<Cla
         let version =
             protocols.first().and_then(|first| first.metadata.first_chunk()).map_or(0, |v| i16::from_be_bytes(*v));
         // What it may be reading still, for the case that the group changes back before it has joined again.
-        let mut held = member.assigned.clone();
-        member.revoking.iter().for_each(|(topic, partitions)| held.entry(*topic).or_default().extend(partitions));
+        let held = member.held();
         Some(ClassicMemberValue {
             member: member.id.clone(),
             instance: member.instance.clone(),

@@ -267,6 +267,18 @@ pub struct MemberValue {
     /// It speaks the classic protocol. Written from `cluster.version` 3 on.
     #[prost(message, optional, tag = "15")]
     pub classic: Option<ClassicSideValue>,
+    /// Written from `cluster.version` 11 on.
+    #[prost(message, repeated, tag = "16")]
+    pub assignment_epochs: Vec<AssignmentEpochValue>,
+}
+
+/// Partitions that a member has held without interruption since `epoch`.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AssignmentEpochValue {
+    #[prost(int32, tag = "1")]
+    pub epoch: i32,
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: Vec<PartitionsValue>,
 }
 
 /// What a member of the classic protocol brings, beside what all members have.

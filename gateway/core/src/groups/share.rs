@@ -134,7 +134,7 @@ impl Share {
 
     /// Begins a new epoch.
     pub fn bump(&mut self, cx: &Cx<'_>) {
-        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        self.epoch = self.epoch.max(cx.config.initial_epoch).checked_add(1).unwrap_or(1);
         self.since_ms = cx.wall;
         self.dirty = true;
     }

@@ -41,6 +41,10 @@ pub trait Topics {
     fn revision(&self) -> u64;
     /// Whether every gateway of the cluster understands groups whose members speak both protocols.
     fn protocols_mix(&self) -> bool;
+    /// Whether every gateway of the cluster maintains the assignment epochs of members.
+    fn stores_assignment_epochs(&self) -> bool {
+        true
+    }
     /// What the owner of a group chose for it.
     fn times(&self, group: &str) -> Times;
     /// The same for a share group.

@@ -178,6 +178,7 @@ pub mod describe_groups {
 
         pub struct Group {
             error_code: i16 = (0..),
+            error_message: Option<String> = (6..) null(6..),
             group_id: String = (0..),
             group_state: String = (0..),
             protocol_type: String = (0..),

@@ -21,6 +21,7 @@ pub const TOPIC: InternalTopic =
 
 /// From this `cluster.version` on every gateway reads groups whose members speak both protocols.
 const MIXED_GROUPS_VERSION: u32 = 3;
+const ASSIGNMENT_EPOCHS_VERSION: u32 = 11;
 /// How long an answer waits for metadata, which may have no leader at the moment.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
@@ -118,6 +119,10 @@ impl Topics for ViewTopics {
 
     fn revision(&self) -> u64 {
         self.0.revision()
+    }
+
+    fn stores_assignment_epochs(&self) -> bool {
+        self.0.read(|state| state.cluster().is_some_and(|cluster| cluster.version >= ASSIGNMENT_EPOCHS_VERSION))
     }
 
     fn protocols_mix(&self) -> bool {

@@ -83,6 +83,8 @@ const SHARES: &[Api] = &[
     Api::AlterShareGroupOffsets,
     Api::DeleteShareGroupOffsets,
 ];
+/// Level 1 is the consumer protocol (KIP-848).
+const GROUP_FEATURE: (&str, i16) = ("group.version", 1);
 /// Level 2 includes dead-letter topics.
 const SHARE_FEATURE: (&str, i16) = ("share.version", 2);
 /// Clients of newer versions look for this before they use the newer protocol of transactions.
@@ -119,7 +121,7 @@ pub async fn answer(
         Request::ApiVersions(r) => Response::ApiVersions(versions(session.gateway(), &r, call.version)),
         Request::ListOffsets(r) => Response::ListOffsets(offsets::answer(session, call, r).await),
         Request::Metadata(r) => Response::Metadata(metadata::answer(session, call, r).await),
-        Request::InitProducerId(r) => Response::InitProducerId(producers::init(session, call, r).await),
+        Request::InitProducerId(r) => Response::InitProducerId(producers::init(session, r).await),
         Request::OffsetForLeaderEpoch(r) => Response::OffsetForLeaderEpoch(epochs::answer(session, r).await),
         Request::CreateTopics(r) => Response::CreateTopics(topics::create(session, call, r).await),
         Request::DeleteTopics(r) => Response::DeleteTopics(topics::delete(session, call, r).await),
@@ -186,8 +188,9 @@ pub fn unknown_version(gateway: &Gateway) -> api_versions::Response {
 fn advertised(gateway: &Gateway) -> api_versions::Response {
     let transactions = Transactions::are_served(gateway);
     let shares = crate::admin::share::is_enabled(gateway).then_some(SHARE_FEATURE);
-    let features =
-        || std::iter::once(METADATA_FEATURE).chain(shares).chain(transactions.then_some(TRANSACTION_FEATURE));
+    let features = || {
+        [GROUP_FEATURE, METADATA_FEATURE].into_iter().chain(shares).chain(transactions.then_some(TRANSACTION_FEATURE))
+    };
     let supported = features().map(|(name, level)| api_versions::SupportedFeature {
         name: name.to_owned(),
         min_version: if name == METADATA_FEATURE.0 { level } else { 0 },

@@ -5,12 +5,15 @@ use esker_metadata_core::{CLUSTER_WIDE, Setting, State};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, GatewayId};
 
-use super::brokers::broker_id;
+use super::brokers::{broker_id, known};
 use super::configs::{SOURCE_STATIC, Shown};
 use super::session::Session;
 
+const ADVERTISED: &str = "advertised.listeners";
+
 /// What stands in configuration files or was said at the cluster's birth, and where.
-pub(super) const STATIC: [(&str, &str); 9] = [
+pub(super) const STATIC: [(&str, &str); 10] = [
+    (ADVERTISED, "it is kafka.advertised in the gateway's configuration file"),
     ("auto.create.topics.enable", "it was chosen by `esker cluster init --auto-create-topics`"),
     ("connections.max.idle.ms", "it is kafka.idle-timeout in the gateway's configuration file"),
     (
@@ -31,8 +34,9 @@ pub fn shown(session: &Session, name: &str) -> Result<Vec<Shown>, ErrorInfo> {
         let gateway = broker(state, name)?;
         let Some(cluster) = state.cluster() else { return Ok(Vec::new()) };
         let kafka = &session.gateway().config.kafka;
-        let fixed = STATIC.iter().map(|(name, _)| {
+        let fixed = STATIC.iter().filter_map(|(name, _)| {
             let value = match *name {
+                ADVERTISED => advertised(session, state, gateway)?,
                 "auto.create.topics.enable" => cluster.auto_create_topics.to_string(),
                 "connections.max.idle.ms" => kafka.idle_timeout.0.as_millis().to_string(),
                 "default.replication.factor" => cluster.quorum.write.to_string(),
@@ -45,7 +49,7 @@ pub fn shown(session: &Session, name: &str) -> Result<Vec<Shown>, ErrorInfo> {
                 "num.partitions" => cluster.default_partitions.to_string(),
                 _ => kafka.request_bytes_max.0.to_string(),
             };
-            Shown::plain(name, value, SOURCE_STATIC)
+            Some(Shown::plain(name, value, SOURCE_STATIC))
         });
         let own = state.broker(gateway).filter(|_| gateway != CLUSTER_WIDE);
         let all = describe(state.broker(CLUSTER_WIDE).map(|row| &**row), own.map(|row| &**row), cluster.quorum);
@@ -60,6 +64,16 @@ pub fn shown(session: &Session, name: &str) -> Result<Vec<Shown>, ErrorInfo> {
         shown.sort_by_key(|setting| setting.name);
         Ok(shown)
     })
+}
+
+/// The gateway's address on the client's listener, which is named by its security protocol. None for the whole cluster.
+fn advertised(session: &Session, state: &State, gateway: GatewayId) -> Option<String> {
+    let broker = known(session, state.gateways().find(|each| each.id == gateway)?)?;
+    let listener = &session.door.listener;
+    let sasl = if listener.config.login.is_empty() { "" } else { "SASL_" };
+    let transport = if listener.tls.is_some() { "SSL" } else { "PLAINTEXT" };
+    let host = if broker.host.contains(':') { format!("[{}]", broker.host) } else { broker.host };
+    Some(format!("{sasl}{transport}://{host}:{}", broker.port))
 }
 
 /// Fails if a change names a config that cannot be changed at run time.

@@ -153,7 +153,11 @@ pub(super) fn group_settings(session: &Session, name: &str) -> Result<Vec<Shown>
     let own = own.unwrap_or(GroupSettings::NONE);
     let config = &session.gateway().config.groups;
     let shown = |name, own: Option<String>, default: String| {
-        let builtin = Shown::plain(name, default, SOURCE_DEFAULT);
+        let mut builtin = Shown::plain(name, default, SOURCE_DEFAULT);
+        if [HEARTBEAT_INTERVAL, SESSION_TIMEOUT].contains(&name) {
+            // The name of Kafka's broker config.
+            builtin.synonyms[0].name.insert_str(0, "group.");
+        }
         let Some(own) = own else { return builtin };
         let mut shown = Shown::plain(name, own, SOURCE_GROUP);
         shown.synonyms.extend(builtin.synonyms);

@@ -15,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::apis;
 use super::backlog::{Admission, Backlog};
+use super::downgrade::downgrade;
 use super::fetch::Fetcher;
 use super::frames::{FrameError, FrameReader, Patience};
 use super::listener::KafkaDoor;
@@ -138,8 +139,16 @@ pub async fn serve<R, W>(
             if !matches!(fault, Fault::Frame(FrameError::Io(_) | FrameError::Deadline(_))) {
                 door.gateway.telemetry.metrics.kafka_bad_requests.inc();
             }
-            if let Fault::NotServed(header) = &fault {
-                door.gateway.telemetry.metrics.kafka_unsupported.record(from, header);
+            let unsupported = &door.gateway.telemetry.metrics.kafka_unsupported;
+            match &fault {
+                Fault::NotServed(header) => unsupported.record(from, header),
+                Fault::Frame(FrameError::Length { .. })
+                | Fault::Decode { .. }
+                | Fault::Header(_)
+                | Fault::Spread { .. } => {
+                    unsupported.log_invalid(from, &fault);
+                }
+                Fault::Frame(_) | Fault::LoginOver => {}
             }
             tracing::debug!(%from, %fault, "a Kafka client's connection ends");
         }
@@ -271,7 +280,7 @@ async fn answer_requests<W: AsyncWrite + Unpin>(
         if !is_produce && !outbox.flush().await {
             return;
         }
-        let (response, version, room) = match work {
+        let (mut response, version, room) = match work {
             // Its first three fields have the same place in every version.
             Work::Versions => (Response::ApiVersions(apis::unknown_version(session.gateway())), 0, None),
             Work::Produce(pending) => {
@@ -295,6 +304,7 @@ async fn answer_requests<W: AsyncWrite + Unpin>(
         if session.is_over() {
             break;
         }
+        downgrade(&mut response, version);
         if !outbox.push(response.encode(version, correlation_id), is_produce).await {
             return;
         }

@@ -37,15 +37,19 @@ const DURABLE: &str = "Ignored. Every record is fsynced before it is acknowledge
 const NO_FILES: &str = "Ignored. Bookies store all partitions in one journal.";
 const NO_COPYING: &str = "Ignored. Moving a partition copies no data.";
 const NO_LOSS: &str = "Ignored. A new leader never discards acknowledged records.";
-const ANY_AGE: &str = "Ignored. Records of any age are accepted.";
+const TOO_OLD: &str = "A record whose timestamp is further behind the gateway's clock is rejected.";
+const NO_LAG: &str = "Ignored. A segment is offloaded as soon as it is closed.";
 const ONE_FORMAT: &str = "Ignored. Only record format 2 is supported.";
-const BUCKET: &str = "Ignored. Closed segments are offloaded unless esker.offload is false.";
+const BUCKET: &str = "true is rejected unless the topic is offloaded. false has no effect: use esker.offload.";
+const NO_INTERVAL: &str = "Ignored. A change is assigned at each member's next heartbeat.";
+const INLINE: &str = "Ignored. The coordinator computes assignments itself.";
 const THREADS: &str = "Ignored. All work shares one thread per core.";
 const FILE: &str = "Set in the gateway's configuration file.";
 const BIRTH: &str = "Set when the cluster was bootstrapped.";
 
 /// In the order of names.
 const ALL: &[(&str, Type, &str)] = &[
+    ("advertised.listeners", List, "The address of the gateway on the listener that the client uses."),
     ("auto.create.topics.enable", Boolean, BIRTH),
     ("background.threads", Int, THREADS),
     ("cleanup.policy", List, CLEANED),
@@ -54,6 +58,8 @@ const ALL: &[(&str, Type, &str)] = &[
     ("compression.type", Text, CODEC),
     ("compression.zstd.level", Int, LEVEL),
     ("connections.max.idle.ms", Long, FILE),
+    ("consumer.assignment.interval.ms", Int, NO_INTERVAL),
+    ("consumer.assignor.offload.enable", Boolean, INLINE),
     ("consumer.heartbeat.interval.ms", Int, "Heartbeat interval of the group's members."),
     ("consumer.session.timeout.ms", Int, "A member that sends no heartbeat for this long is removed from the group."),
     ("default.replication.factor", Int, BIRTH),
@@ -92,7 +98,7 @@ const ALL: &[(&str, Type, &str)] = &[
     ("inter.broker.protocol.version", Text, "The Kafka release that management tools should assume."),
     ("leader.replication.throttled.rate", Long, NO_COPYING),
     ("leader.replication.throttled.replicas", List, NO_COPYING),
-    ("local.retention.bytes", Long, "Ignored. Use local.retention.ms."),
+    ("local.retention.bytes", Long, "Only -2 and -1 are accepted. Use local.retention.ms."),
     ("local.retention.ms", Long, LOCAL),
     ("log.cleaner.threads", Int, THREADS),
     ("log.local.retention.ms", Long, LOCAL),
@@ -105,6 +111,7 @@ const ALL: &[(&str, Type, &str)] = &[
     ("log.roll.ms", Long, ROLL),
     ("log.segment.bytes", Long, SEGMENTS),
     ("max.compaction.lag.ms", Long, LATE),
+    ("max.decompressed.message.bytes", Int, "Only the default is accepted. Use max.message.bytes."),
     ("max.message.bytes", Int, LARGEST),
     ("message.downconversion.enable", Boolean, ONE_FORMAT),
     ("message.format.version", Text, ONE_FORMAT),
@@ -112,10 +119,10 @@ const ALL: &[(&str, Type, &str)] = &[
     (
         "message.timestamp.after.max.ms",
         Long,
-        "A record whose timestamp is further ahead of the gateway's clock is rejected.",
+        "A record whose timestamp is further ahead of the gateway's clock is rejected. At most 3600000.",
     ),
-    ("message.timestamp.before.max.ms", Long, ANY_AGE),
-    ("message.timestamp.difference.max.ms", Long, ANY_AGE),
+    ("message.timestamp.before.max.ms", Long, TOO_OLD),
+    ("message.timestamp.difference.max.ms", Long, "Only the default is accepted. Use message.timestamp.before.max.ms."),
     ("message.timestamp.type", Text, DATED),
     ("min.cleanable.dirty.ratio", Double, DIRTY),
     ("min.compaction.lag.ms", Long, YOUNG),
@@ -126,8 +133,10 @@ const ALL: &[(&str, Type, &str)] = &[
     ("num.recovery.threads.per.data.dir", Int, THREADS),
     ("num.replica.fetchers", Int, NO_COPYING),
     ("preallocate", Boolean, NO_FILES),
-    ("remote.log.copy.disable", Boolean, BUCKET),
-    ("remote.log.delete.on.disable", Boolean, BUCKET),
+    ("remote.copy.lag.bytes", Long, NO_LAG),
+    ("remote.copy.lag.ms", Long, NO_LAG),
+    ("remote.log.copy.disable", Boolean, "Only false is accepted. Use esker.offload=false."),
+    ("remote.log.delete.on.disable", Boolean, "Only false is accepted. Offloaded records stay until they expire."),
     ("remote.storage.enable", Boolean, BUCKET),
     ("replica.alter.log.dirs.io.max.bytes.per.second", Long, NO_COPYING),
     ("retention.bytes", Long, SIZE),
@@ -137,8 +146,8 @@ const ALL: &[(&str, Type, &str)] = &[
     ("segment.index.bytes", Int, NO_FILES),
     ("segment.jitter.ms", Long, "Ignored. Segment ages are already randomized by up to 10%."),
     ("segment.ms", Long, ROLL),
-    ("share.assignment.interval.ms", Int, "Ignored. A change is assigned at each member's next heartbeat."),
-    ("share.assignor.offload.enable", Boolean, "Ignored. The coordinator computes assignments itself."),
+    ("share.assignment.interval.ms", Int, NO_INTERVAL),
+    ("share.assignor.offload.enable", Boolean, INLINE),
     ("share.auto.offset.reset", Text, "Where a share group starts in a topic: latest, earliest or by_duration:PT1H."),
     ("share.delivery.count.limit", Int, "Maximum number of deliveries of one record."),
     ("share.heartbeat.interval.ms", Int, "How often the members of a share group send a heartbeat."),

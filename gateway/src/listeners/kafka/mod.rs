@@ -16,6 +16,7 @@ mod cluster;
 mod configs;
 mod connection;
 mod documentation;
+mod downgrade;
 mod epochs;
 mod errors;
 mod fetch;

@@ -30,8 +30,6 @@ const OWNER_WAIT: Duration = Duration::from_secs(1);
 
 /// From here on a batch makes its partition part of the transaction; before, the producer says so first.
 const JOINS_BY_ITSELF: i16 = 12;
-/// From here on producers can be told to take a transaction back and go on.
-const KNOWS_ABORTABLE: i16 = 11;
 
 /// A request whose batches are on their way.
 pub struct Pending {
@@ -181,7 +179,7 @@ impl Pending {
                 if let Some(queued) = queued.filter(|_| REDIRECTS.contains(&answer.error_code)) {
                     session.lineup.redirected(&queued);
                 }
-                if answer.error_code == code::INVALID_TXN_STATE && version >= KNOWS_ABORTABLE {
+                if answer.error_code == code::INVALID_TXN_STATE {
                     answer.error_code = code::TRANSACTION_ABORTABLE;
                 }
                 if answer.error_code != code::NONE {

@@ -1,22 +1,18 @@
 use esker_kafka::{code, init_producer_id};
 
 use super::errors;
-use super::session::{Call, Session};
+use super::session::Session;
 use super::transactions;
 use crate::admin::producers;
 use crate::coordinators::transactions::Transactions;
 
 /// An id for an idempotent producer, or a higher epoch for one that has an id. Partitions learn of a higher epoch from
 /// the batches that carry it, so that raising it needs no one else.
-pub async fn init(
-    session: &Session,
-    call: &Call,
-    mut request: init_producer_id::Request,
-) -> init_producer_id::Response {
+pub async fn init(session: &Session, mut request: init_producer_id::Request) -> init_producer_id::Response {
     let refuse = |error_code| init_producer_id::Response { error_code, producer_epoch: -1, ..Default::default() };
     if let Some(id) = request.transactional_id.take() {
         return match Transactions::are_served(session.gateway()) {
-            true => transactions::init(session, call, id, &request).await,
+            true => transactions::init(session, id, &request).await,
             false => refuse(code::INVALID_REQUEST),
         };
     }

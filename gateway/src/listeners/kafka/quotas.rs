@@ -1,5 +1,8 @@
 //! Quotas, as Kafka's tools see them.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
 use esker_kafka::{alter_client_quotas as alter_api, code, describe_client_quotas as describe_api};
 use esker_metadata_core::{QuotaFor, QuotaRecord};
 use esker_types::ErrorCode;
@@ -12,6 +15,7 @@ use crate::admin::quotas::{self, QuotaChange};
 const USER: &str = "user";
 const CLIENT: &str = "client-id";
 const ADDRESS: &str = "ip";
+const WHOLE: [&str; 3] = ["producer_byte_rate", "consumer_byte_rate", "connection_creation_rate"];
 /// How a filter means names.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
@@ -37,9 +41,15 @@ pub fn describe(session: &Session, request: describe_api::Request) -> describe_a
         Ok(all) => all,
         Err(error) => return failed(errors::cluster(&error), &error.message),
     };
+    let types: BTreeSet<&str> = request.components.iter().map(|component| component.entity_type.as_str()).collect();
+    if types.len() < request.components.len() || types.contains("") || (types.contains(ADDRESS) && types.len() > 1) {
+        return failed(code::INVALID_REQUEST, "a quota filter names each entity type once, and ip only alone");
+    }
+    if types.iter().any(|name| ![USER, CLIENT, ADDRESS].contains(name)) {
+        return failed(code::UNSUPPORTED_VERSION, "the quota entity types are user, client-id and ip");
+    }
     let known = |component: &describe_api::Component| {
-        [USER, CLIENT, ADDRESS].contains(&component.entity_type.as_str())
-            && matches!((component.match_type, &component._match), (EXACT, Some(_)) | (DEFAULT | ANY, None))
+        matches!((component.match_type, &component._match), (EXACT, Some(_)) | (DEFAULT | ANY, None))
     };
     if !request.components.iter().all(known) {
         return failed(code::INVALID_REQUEST, "a quota filter matches user, client-id and ip, by name, default or any");
@@ -99,6 +109,20 @@ fn change(asked: &alter_api::RequestEntry) -> Result<QuotaChange, ErrorInfo> {
             return Err(invalid("each part of a quota's entity has one name, and none is the default"));
         }
         *part = Some(entity.entity_name.clone().unwrap_or_default());
+    }
+    let mut keys = BTreeSet::new();
+    for op in &asked.ops {
+        if !keys.insert(&op.key) {
+            return Err(invalid(format!("quota {:?} is set twice", op.key)));
+        }
+        if !op.remove && WHOLE.contains(&op.key.as_str()) && op.value.fract() > 1e-6 {
+            return Err(invalid(format!("{} must be a whole number, not {}", op.key, op.value)));
+        }
+    }
+    // An existing quota of a host name can still be removed.
+    let is_name = |address: &&String| !address.is_empty() && address.parse::<IpAddr>().is_err();
+    if let Some(name) = whom.address.as_ref().filter(is_name).filter(|_| asked.ops.iter().any(|op| !op.remove)) {
+        return Err(invalid(format!("{name} is not a valid IP address; host names are not resolved")));
     }
     let rates = asked.ops.iter().map(|op| (op.key.clone(), (!op.remove).then_some(op.value)));
     Ok(QuotaChange { entity: whom, rates: rates.collect() })

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use esker_kafka::{Uuid, bounded, code, create_partitions, create_topics, delete_topics};
 use esker_metadata_core::Setting;
+use esker_metadata_core::rights::Operation;
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, TopicId};
 
@@ -15,6 +16,7 @@ use super::session::{Call, Session, message};
 use crate::admin::configs::may_describe_topic;
 use crate::admin::placement::MADE_WAIT;
 use crate::admin::topics::{self, NewTopic, Options, TopicRef};
+use crate::security::auth::Resource;
 
 pub async fn create(session: &Session, call: &Call, request: create_topics::Request) -> create_topics::Response {
     let mut count: BTreeMap<String, usize> = BTreeMap::new();
@@ -147,10 +149,11 @@ pub async fn delete(session: &Session, call: &Call, request: delete_topics::Requ
 }
 
 pub async fn grow(session: &Session, call: &Call, request: create_partitions::Request) -> create_partitions::Response {
-    let mut seen = BTreeSet::new();
+    let mut count: BTreeMap<&str, usize> = BTreeMap::new();
+    request.topics.iter().for_each(|topic| *count.entry(&topic.name).or_default() += 1);
     let items = request.topics.iter().map(|topic| match u32::try_from(topic.count) {
-        _ if !seen.insert(&topic.name) => Err(duplicate()),
-        Ok(total) => Ok((topic.name.clone(), total)),
+        _ if count[topic.name.as_str()] > 1 => Err(duplicate()),
+        Ok(total) => check_assignments(session, topic, total).map(|()| (topic.name.clone(), total)),
         Err(_) => Err(ErrorInfo::new(ErrorCode::InvalidPartitions, format!("{} partitions", topic.count))),
     });
     let items = items.collect();
@@ -162,11 +165,34 @@ pub async fn grow(session: &Session, call: &Call, request: create_partitions::Re
     let outcomes = topics::grow(session.caller(), items, &mut options).await;
     let results = request.topics.into_iter().zip(outcomes).map(|(topic, outcome)| create_partitions::Topic {
         name: bounded(topic.name),
-        error_code: outcome.as_ref().err().map_or(code::NONE, errors::general),
+        error_code: outcome.as_ref().err().map_or(code::NONE, |error| match errors::general(error) {
+            code::INVALID_REPLICATION_FACTOR => code::INVALID_REPLICA_ASSIGNMENT,
+            other => other,
+        }),
         error_message: outcome.as_ref().err().and_then(message),
     });
     create_partitions::Response {
         throttle_time_ms: session.mute(options.mutations.throttle),
         results: results.collect(),
     }
+}
+
+/// Esker places replicas itself, but an assignment that does not fit the request indicates a mistake.
+fn check_assignments(session: &Session, topic: &create_partitions::RequestTopic, total: u32) -> Result<(), ErrorInfo> {
+    let Some(assignments @ [first, ..]) = topic.assignments.as_deref() else { return Ok(()) };
+    session.demand(Operation::Alter, Resource::Topic(&topic.name))?;
+    let view = &session.gateway().cluster.view;
+    let existing = view.read(|state| state.topic_by_name(&topic.name).map(|topic| topic.partitions.len()));
+    let added = existing.map_or(0, |existing| (total as usize).saturating_sub(existing));
+    let is_valid = |ids: &[i32]| {
+        !ids.is_empty() && ids.len() == first.broker_ids.len() && ids.iter().collect::<BTreeSet<_>>().len() == ids.len()
+    };
+    // Without new partitions, the request fails for that reason.
+    if added == 0 || (assignments.len() == added && assignments.iter().all(|each| is_valid(&each.broker_ids))) {
+        return Ok(());
+    }
+    let reason = format!(
+        "each of the {added} new partitions needs one assignment, all with the same number of distinct brokers"
+    );
+    Err(ErrorInfo::new(ErrorCode::InvalidReplicationFactor, reason))
 }

@@ -9,6 +9,8 @@ pub struct BatchRules {
     pub append_time: bool,
     /// Records may be dated so far ahead of our clock (`message.timestamp.after.max.ms`).
     pub ahead_ms_max: i64,
+    /// Older records are rejected (`message.timestamp.before.max.ms`).
+    pub age_ms_max: Option<i64>,
     /// How batches are compressed (`compression.type`). None: as they are sent.
     pub compression: Option<Compression>,
     /// Each record needs a key (`cleanup.policy=compact`).

@@ -25,6 +25,9 @@ impl Tx<'_> {
         if let Some(setting) = c.settings.iter().find(|setting| queues::is_setting(&setting.name)) {
             self.since(QUEUES_VERSION, &format!("{} needs", setting.name))?;
         }
+        if let Some(setting) = c.settings.iter().find(|setting| queues::CONSUMER_IGNORED.contains(&&*setting.name)) {
+            self.since(crate::deletion::DELETION_VERSION, &format!("{} needs", setting.name))?;
+        }
         let old = self.state.group(&c.name).map_or(GroupSettings::NONE, |group| group.settings.clone());
         let settings = old.with(&c.settings)?;
         if old == GroupSettings::NONE && settings != old && self.state.groups().len() >= GROUPS_MAX {

@@ -201,6 +201,9 @@ impl Tx<'_> {
         if settings.iter().any(|setting| setting.name == RECORDS_UNDELETE_MS) {
             self.since(crate::deletion::DELETION_VERSION, &format!("{RECORDS_UNDELETE_MS} needs"))?;
         }
+        if let Some(setting) = settings.iter().find(|setting| settings::kept::needs_version_11(setting)) {
+            self.since(crate::deletion::DELETION_VERSION, &format!("{} needs", setting.name))?;
+        }
         let new = settings.iter().find(|setting| is_new(&setting.name));
         new.map_or(Ok(()), |setting| self.since(settings::KEPT_SINCE, &format!("{} needs", setting.name)))
     }

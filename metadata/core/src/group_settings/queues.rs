@@ -22,6 +22,9 @@ pub const LOCK_DURATION: &str = "share.record.lock.duration.ms";
 pub const RENEW_ENABLE: &str = "share.renew.acknowledge.enable";
 pub const SHARE_SESSION_TIMEOUT: &str = "share.session.timeout.ms";
 
+/// Stored like their `share.*` counterparts, from `cluster.version` 11 on.
+pub(crate) const CONSUMER_IGNORED: [&str; 2] = ["consumer.assignment.interval.ms", "consumer.assignor.offload.enable"];
+
 const FILTER_BYTES_MAX: usize = 4_096;
 
 #[derive(Clone, Copy)]
@@ -38,7 +41,9 @@ enum Takes {
 const SWITCH: Takes = Takes::OneOf(&["true", "false"]);
 
 /// Name, values, default of share groups, default of native subscriptions. In order of names.
-const ALL: [(&str, Takes, &str, &str); 16] = [
+const ALL: [(&str, Takes, &str, &str); 18] = [
+    (CONSUMER_IGNORED[0], Takes::Number(0, 3_600_000), "1000", "1000"),
+    (CONSUMER_IGNORED[1], SWITCH, "true", "true"),
     (DEAD_LETTER_COPY, SWITCH, "false", "true"),
     (DEAD_LETTER_TOPIC, Takes::Topic, "", ""),
     (FILTER, Takes::Filter, "", ""),

@@ -2,6 +2,7 @@
 //! shown. A value that would promise what is not so is refused, and the refusal says what to use.
 
 use super::{not_one_of, number};
+use crate::command::Setting;
 use crate::records::KeptText;
 use crate::reply::Reject;
 
@@ -31,7 +32,7 @@ enum Takes {
 use Takes::{Number, Switch, Text};
 
 /// In the order of names.
-pub(super) const KEPT: [Kept; 23] = [
+pub(super) const KEPT: [Kept; 26] = [
     kept("compression.gzip.level", "-1", "compression.gzip.level", Number(-1, 9)),
     kept("compression.lz4.level", "9", "compression.lz4.level", Number(1, 17)),
     kept("compression.zstd.level", "3", "compression.zstd.level", Number(-131_072, 22)),
@@ -42,13 +43,16 @@ pub(super) const KEPT: [Kept; 23] = [
     kept("leader.replication.throttled.replicas", "", "leader.replication.throttled.replicas", REPLICAS),
     kept("local.retention.bytes", "-2", "log.local.retention.bytes", Text(is_unbounded, BY_TIME)),
     kept("max.compaction.lag.ms", FOR_EVER, "log.cleaner.max.compaction.lag.ms", Number(1, i64::MAX)),
+    kept(DECOMPRESSED, ANY_SIZE, DECOMPRESSED, Text(is_any_size, "2147483639: max.message.bytes limits batches")),
     kept("message.downconversion.enable", "true", "log.message.downconversion.enable", Switch),
     kept("message.format.version", "3.0-IV1", "log.message.format.version", Text(is_version, "a version of Kafka")),
-    kept("message.timestamp.before.max.ms", FOR_EVER, "log.message.timestamp.before.max.ms", ANY_AGE),
+    kept(TIMESTAMP_BEFORE, FOR_EVER, "log.message.timestamp.before.max.ms", Number(0, i64::MAX)),
     kept("message.timestamp.difference.max.ms", FOR_EVER, "log.message.timestamp.difference.max.ms", ANY_AGE),
     kept("min.cleanable.dirty.ratio", "0.5", "log.cleaner.min.cleanable.ratio", Text(is_ratio, "a number from 0 to 1")),
     kept("min.compaction.lag.ms", "0", "log.cleaner.min.compaction.lag.ms", Number(0, i64::MAX)),
     kept("preallocate", "false", "log.preallocate", Switch),
+    kept(COPY_LAG_BYTES, "-1", "log.remote.copy.lag.bytes", Number(-1, i64::MAX)),
+    kept(COPY_LAG_MS, "0", "log.remote.copy.lag.ms", Number(-1, i64::MAX)),
     kept("remote.log.copy.disable", "false", "remote.log.copy.disable", Text(is_false, COPIED)),
     kept("remote.log.delete.on.disable", "false", "remote.log.delete.on.disable", Text(is_false, STAYS)),
     kept(REMOTE_STORAGE, "true", REMOTE_STORAGE, Switch),
@@ -60,8 +64,14 @@ pub(super) const KEPT: [Kept; 23] = [
 /// Whether segments go to the bucket is `esker.offload`, which tools do not know: what they say of this is kept beside it, and
 /// may not contradict it where it asks for more.
 pub(super) const REMOTE_STORAGE: &str = "remote.storage.enable";
+pub(super) const TIMESTAMP_BEFORE: &str = "message.timestamp.before.max.ms";
+const DECOMPRESSED: &str = "max.decompressed.message.bytes";
+const COPY_LAG_BYTES: &str = "remote.copy.lag.bytes";
+const COPY_LAG_MS: &str = "remote.copy.lag.ms";
+const ANY_SIZE: &str = "2147483639";
 const REPLICAS: Takes = Text(is_replicas, "* or pairs partition:broker with commas between");
-const ANY_AGE: Takes = Text(is_for_ever, "9223372036854775807: records of any age are taken");
+const ANY_AGE: Takes =
+    Text(is_for_ever, "9223372036854775807: use message.timestamp.before.max.ms and message.timestamp.after.max.ms");
 const BY_TIME: &str = "-2 or -1: how long bookies keep what is in the bucket is local.retention.ms";
 const COPIED: &str = "false: esker.offload=false keeps a topic out of the bucket";
 const STAYS: &str = "false: what is in the bucket stays there as long as the topic keeps it";
@@ -72,6 +82,15 @@ const fn kept(name: &'static str, default: &'static str, of_brokers: &'static st
 
 pub(super) fn find(name: &str) -> Option<&'static Kept> {
     KEPT.iter().find(|kept| kept.name == name)
+}
+
+/// Whether nodes reject this change if they do not support `cluster.version` 11.
+pub(crate) fn needs_version_11(change: &Setting) -> bool {
+    match change.name.as_str() {
+        DECOMPRESSED | COPY_LAG_BYTES | COPY_LAG_MS => true,
+        TIMESTAMP_BEFORE => change.value.as_deref().is_some_and(|value| !is_for_ever(value.trim())),
+        _ => false,
+    }
 }
 
 impl Kept {
@@ -119,6 +138,10 @@ fn is_unbounded(text: &str) -> bool {
 
 fn is_for_ever(text: &str) -> bool {
     text == FOR_EVER
+}
+
+fn is_any_size(text: &str) -> bool {
+    text == ANY_SIZE
 }
 
 fn is_false(text: &str) -> bool {
@@ -174,7 +197,8 @@ mod tests {
             ("leader.replication.throttled.replicas", "0"),
             ("message.format.version", "latest"),
             ("local.retention.bytes", "1000"),
-            ("message.timestamp.before.max.ms", "1000"),
+            ("message.timestamp.before.max.ms", "-1"),
+            ("max.decompressed.message.bytes", "1000"),
             ("remote.log.copy.disable", "true"),
             ("remote.log.delete.on.disable", "true"),
         ] {

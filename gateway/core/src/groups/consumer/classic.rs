@@ -25,7 +25,7 @@ const REBALANCE_MIN: Duration = Duration::from_secs(1);
 
 impl Consumer {
     pub fn join(&mut self, cx: &Cx<'_>, r: &Join) -> Result<Joined, JoinRefused> {
-        let refused = |code| JoinRefused { code, member: r.who.member.clone() };
+        let refused = |code| JoinRefused { code, member: String::new() };
         let subscription = self.check_join(cx, r).map_err(refused)?;
         if r.who == Identity::default() && r.knows_member_ids {
             // It need not be remembered: whoever comes with an id is taken at its word.
@@ -192,20 +192,24 @@ impl Consumer {
             None => who.member.clone(),
         };
         let who = Identity { member, instance: who.instance.clone() };
-        self.classic_member(&who)?;
+        // Admin clients also remove members of the consumer protocol with this request.
+        self.member(&who)?;
         self.remove(&who.member);
         Ok(())
     }
 
-    /// Finds the member, or the reason why the client is not it.
     fn classic_member(&mut self, who: &Identity) -> Result<&mut Member, ErrorCode> {
+        Some(self.member(who)?).filter(|member| member.classic.is_some()).ok_or(ErrorCode::UnknownMember)
+    }
+
+    /// Finds the member, or the reason why the client is not it.
+    fn member(&mut self, who: &Identity) -> Result<&mut Member, ErrorCode> {
         match who.instance.as_ref().map(|instance| self.statics.get(instance)) {
             Some(None) => return Err(ErrorCode::UnknownMember),
             Some(Some(member)) if *member != who.member => return Err(ErrorCode::FencedInstance),
             _ => {}
         }
-        let member = self.members.get_mut(&who.member).filter(|member| member.classic.is_some());
-        member.ok_or(ErrorCode::UnknownMember)
+        self.members.get_mut(&who.member).ok_or(ErrorCode::UnknownMember)
     }
 }
 

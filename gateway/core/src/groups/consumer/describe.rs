@@ -19,7 +19,7 @@ impl Consumer {
             client_host: member.client_host.clone(),
             topics: member.topics.clone(),
             regex: (!member.regex.is_empty()).then(|| member.regex.clone()),
-            assigned: named(&member.assigned),
+            assigned: named(&member.held()),
             target: named(&member.target),
         });
         ConsumerDescribed {

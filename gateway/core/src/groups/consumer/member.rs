@@ -4,7 +4,7 @@ use std::time::Duration;
 use esker_types::{ErrorCode, Time, TopicId};
 
 use super::super::api::{Identity, Partitions, Subscriber};
-use super::super::record::{ClassicSideValue, MemberValue, PartitionsValue, WRITTEN};
+use super::super::record::{AssignmentEpochValue, ClassicSideValue, MemberValue, PartitionsValue, WRITTEN};
 
 /// Partitions by topic; no topic has an empty set.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<i32>>;
@@ -31,6 +31,8 @@ pub struct Member {
     pub assigned: Assignment,
     /// Taken away, and not yet given back.
     pub revoking: Assignment,
+    /// Its partitions, by the member epoch in which it received them (KIP-1251).
+    pub assignment_epochs: BTreeMap<i32, Assignment>,
     /// When the session ends.
     pub deadline: Time,
     /// When it must have given back what it is to. One of the classic protocol must have joined again by then, or asked for its
@@ -60,6 +62,7 @@ impl Member {
             target: Assignment::new(),
             assigned: Assignment::new(),
             revoking: Assignment::new(),
+            assignment_epochs: BTreeMap::new(),
             deadline: Time::ZERO,
             act_by: None,
             classic: None,
@@ -85,6 +88,33 @@ impl Member {
         }
     }
 
+    /// Whether the member had the partition in `epoch`, and has had it ever since.
+    pub fn has_held_since(&self, epoch: i32, topic: TopicId, partition: i32) -> bool {
+        let has = |assignment: &Assignment| assignment.get(&topic).is_some_and(|held| held.contains(&partition));
+        (has(&self.assigned) || has(&self.revoking))
+            && self.assignment_epochs.range(..=epoch).any(|(_, held)| has(held))
+    }
+
+    /// Drops the assignment epochs of released partitions, and gives the current epoch to partitions that have none.
+    pub fn update_assignment_epochs(&mut self) {
+        let mut rest = self.assigned.clone();
+        self.assignment_epochs.retain(|_, held| {
+            *held = common(held, &rest);
+            rest = without(&rest, held);
+            !held.is_empty()
+        });
+        for (topic, held) in rest {
+            self.assignment_epochs.entry(self.epoch).or_default().entry(topic).or_default().extend(held);
+        }
+    }
+
+    /// The partitions that the member may be reading: assigned, or not yet released.
+    pub fn held(&self) -> Assignment {
+        let mut held = self.assigned.clone();
+        self.revoking.iter().for_each(|(topic, partitions)| held.entry(*topic).or_default().extend(partitions));
+        held
+    }
+
     pub fn is_stable(&self, target_epoch: i32) -> bool {
         self.epoch == target_epoch && self.revoking.is_empty() && self.assigned == self.target
     }
@@ -105,6 +135,11 @@ impl Member {
             target: stored(&self.target),
             assigned: stored(&self.assigned),
             revoking: stored(&self.revoking),
+            assignment_epochs: self
+                .assignment_epochs
+                .iter()
+                .map(|(&epoch, held)| AssignmentEpochValue { epoch, partitions: stored(held) })
+                .collect(),
             classic: self.classic.clone(),
         }
     }
@@ -126,6 +161,11 @@ impl Member {
             target: loaded(value.target),
             assigned: loaded(value.assigned),
             revoking: loaded(value.revoking),
+            assignment_epochs: value
+                .assignment_epochs
+                .into_iter()
+                .map(|at| (at.epoch, loaded(at.partitions)))
+                .collect(),
             deadline: Time::ZERO,
             act_by: None,
             classic: value.classic,

@@ -8,7 +8,7 @@ impl Consumer {
     pub(super) fn reconcile(&mut self, cx: &Cx<'_>, id: &str, owned: Option<&Assignment>) -> bool {
         let Some(member) = self.members.get(id) else { return false };
         let before = (member.epoch, member.assigned.clone(), member.revoking.clone());
-        self.step(id, owned);
+        self.step(cx, id, owned);
         let Some(member) = self.members.get_mut(id) else { return false };
         member.act_by = match member.revoking.is_empty() {
             true => None,
@@ -22,7 +22,7 @@ impl Consumer {
         before.1 != self.members[id].assigned
     }
 
-    fn step(&mut self, id: &str, owned: Option<&Assignment>) {
+    fn step(&mut self, cx: &Cx<'_>, id: &str, owned: Option<&Assignment>) {
         let gave_back = |what: &Assignment| owned.is_some_and(|owned| common(owned, what).is_empty());
         let Some(member) = self.members.get_mut(id) else { return };
         if !member.revoking.is_empty() {
@@ -54,12 +54,20 @@ impl Consumer {
         self.hold(id, &free);
         let target_epoch = self.target_epoch;
         let Some(member) = self.members.get_mut(id) else { return };
+        let tracks = (member.epoch != target_epoch || !free.is_empty()) && cx.topics.stores_assignment_epochs();
+        if tracks {
+            // A partition that the member released and now receives again must not keep its old epoch.
+            member.update_assignment_epochs();
+        }
         for (topic, held) in free {
             member.assigned.entry(topic).or_default().extend(held);
         }
         if member.epoch != target_epoch {
             member.previous_epoch = member.epoch;
             member.epoch = target_epoch;
+        }
+        if tracks {
+            member.update_assignment_epochs();
         }
     }
 }

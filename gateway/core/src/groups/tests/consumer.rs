@@ -6,8 +6,8 @@ use esker_types::ErrorCode;
 use super::world::{World, beat, commit, fetch, fetched, instance, join, member, topic_id};
 use crate::groups::consumer::{AssignMember, Assignment, range, uniform};
 use crate::groups::{
-    ConsumerHeartbeat, ConsumerHeartbeated, Fetch, Identity, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, Partitions, Request,
-    Response, Times,
+    ConsumerHeartbeat, ConsumerHeartbeated, Fetch, Identity, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, Leave, Partitions,
+    Request, Response, Times,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -164,6 +164,42 @@ fn offsets_need_the_present_epoch() {
     };
     assert_eq!(fetched(world.ask(ask(1))), 9);
     assert_eq!(world.ask(ask(2)), Response::Fetch(Err(ErrorCode::StaleMemberEpoch)));
+}
+
+#[test]
+fn an_older_epoch_commits_only_partitions_that_the_member_has_kept() {
+    for old_gateways in [false, true] {
+        let mut world = World::eager();
+        world.topics.old_gateways = old_gateways;
+        let error =
+            |world: &mut World, epoch, partition| world.ask(commit("g", member("a"), epoch, partition, 9)).refusal();
+        let stale = Some(ErrorCode::StaleMemberEpoch);
+        let kept = stale.filter(|_| old_gateways);
+        let _ = beats(&mut world, beat("g", member("a"), 0));
+        let _ = beats(&mut world, beat("g", member("b"), 0));
+        assert_eq!(beats(&mut world, tell("a", 1, &[0, 1, 2])).expect("releases").epoch, 2);
+        world.crash(0);
+        assert_eq!([(1, 0), (1, 5), (0, 0), (3, 0)].map(|(e, p)| error(&mut world, e, p)), [kept, stale, stale, stale]);
+
+        let _ = beats(&mut world, beat("g", member("b"), LEAVE_EPOCH));
+        let again = beats(&mut world, beat("g", member("a"), 2)).expect("takes all");
+        assert_eq!((again.epoch, again.assignment), (3, Some(parts(&[0, 1, 2, 3, 4, 5]))));
+        assert_eq!([(1, 0), (1, 5), (2, 5), (3, 5)].map(|(e, p)| error(&mut world, e, p)), [kept, stale, stale, None]);
+    }
+}
+
+#[test]
+fn an_admin_client_removes_members_of_the_consumer_protocol() {
+    let mut world = World::eager();
+    for who in [instance("a", "i"), member("b"), member("c")] {
+        beats(&mut world, beat("g", who, 0)).expect("joins");
+    }
+    beats(&mut world, beat("g", instance("a", "i"), LEAVE_STATIC_EPOCH)).expect("closes");
+    let members = vec![instance("x", "i"), instance("", "i"), member("b"), member("x")];
+    let outcomes = vec![Err(ErrorCode::FencedInstance), Ok(()), Ok(()), Err(ErrorCode::UnknownMember)];
+    assert_eq!(world.ask(Request::Leave(Leave { group: "g".to_owned(), members })), Response::Leave(Ok(outcomes)));
+    let c = beats(&mut world, beat("g", member("c"), 3)).expect("stays");
+    assert_eq!(c.assignment, Some(parts(&[0, 1, 2, 3, 4, 5])));
 }
 
 #[test]

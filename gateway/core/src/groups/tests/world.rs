@@ -114,6 +114,10 @@ impl Topics for FakeTopics {
         self.revision
     }
 
+    fn stores_assignment_epochs(&self) -> bool {
+        !self.old_gateways
+    }
+
     fn protocols_mix(&self) -> bool {
         !self.old_gateways
     }

@@ -1,18 +1,25 @@
 //! Groups as tools see them.
 
-use std::collections::BTreeSet;
-
 use esker_gateway_core::groups as core;
-use esker_kafka::{code, delete_groups, describe_groups, list_groups};
+use esker_kafka::{bounded, code, delete_groups, describe_groups, list_groups};
 
-use super::{ask, failure};
-use crate::listeners::kafka::session::Session;
+use super::{ask, distinct, failure};
+use crate::listeners::kafka::session::{Call, Session};
 
-pub async fn describe(session: &Session, request: describe_groups::Request) -> describe_groups::Response {
+pub async fn describe(session: &Session, call: &Call, request: describe_groups::Request) -> describe_groups::Response {
     let mut groups = Vec::new();
-    // Each once, however often it was named.
-    for group in request.groups.into_iter().collect::<BTreeSet<_>>() {
+    for group in distinct(request.groups) {
         groups.push(match ask(session, core::Request::Describe { group: group.clone() }).await {
+            // Earlier versions report a missing group only by its state (KIP-1043).
+            Ok(core::Response::Describe(dead @ core::Described { error: None, state: "Dead", .. }))
+                if call.version >= 6 =>
+            {
+                describe_groups::Group {
+                    error_code: code::GROUP_ID_NOT_FOUND,
+                    error_message: Some(bounded(format!("Group {group} not found."))),
+                    ..shown(dead, i32::MIN)
+                }
+            }
             Ok(core::Response::Describe(described)) => {
                 let operations =
                     if request.include_authorized_operations { session.group_operations(&group) } else { i32::MIN };
@@ -35,6 +42,7 @@ fn shown(described: core::Described, authorized_operations: i32) -> describe_gro
     });
     describe_groups::Group {
         error_code: described.error.map_or(code::NONE, |error| error.kafka()),
+        error_message: None,
         group_id: described.group,
         group_state: described.state.to_owned(),
         protocol_type: described.protocol_type,
@@ -63,7 +71,7 @@ pub async fn list(session: &Session, request: list_groups::Request) -> list_grou
 
 pub async fn delete(session: &Session, request: delete_groups::Request) -> delete_groups::Response {
     let mut results = Vec::new();
-    for group in request.groups_names.into_iter().collect::<BTreeSet<_>>() {
+    for group in distinct(request.groups_names) {
         let error_code = match ask(session, core::Request::Delete { group: group.clone() }).await {
             Ok(core::Response::Delete(Ok(()))) => code::NONE,
             other => failure(other),

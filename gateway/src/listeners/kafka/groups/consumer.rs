@@ -1,13 +1,11 @@
 //! Groups of the new consumer protocol (KIP-848).
 
-use std::collections::BTreeSet;
-
 use esker_gateway_core::groups::{self as core, Identity};
 use esker_kafka::{Uuid, bounded, code, consumer_group_describe as describe_api, consumer_group_heartbeat as api};
 use esker_types::TopicId;
 use esker_types::error::ErrorInfo;
 
-use super::{ask, duration, failure, fresh};
+use super::{ask, distinct, duration, failure, fresh};
 use crate::admin::groups::{self as admin, subscriber};
 use crate::listeners::kafka::errors;
 use crate::listeners::kafka::session::{Call, Session};
@@ -75,7 +73,7 @@ pub async fn heartbeat(session: &Session, call: &Call, request: api::Request) ->
 
 pub async fn describe(session: &Session, request: describe_api::Request) -> describe_api::Response {
     let mut groups = Vec::new();
-    for group in request.group_ids.into_iter().collect::<BTreeSet<_>>() {
+    for group in distinct(request.group_ids) {
         groups.push(match ask(session, core::Request::ConsumerDescribe { group: group.clone() }).await {
             Ok(core::Response::ConsumerDescribe(Ok(described))) => {
                 let operations =
@@ -97,7 +95,7 @@ fn shown(group: String, described: core::ConsumerDescribed, authorized_operation
         client_id: member.client_id,
         client_host: member.client_host,
         subscribed_topic_names: member.topics,
-        subscribed_topic_regex: member.regex,
+        subscribed_topic_regex: Some(member.regex.unwrap_or_default()),
         assignment: assignment(member.assigned),
         target_assignment: assignment(member.target),
         member_type: if member.classic { 0 } else { 1 },

@@ -6,6 +6,7 @@ mod consumer;
 mod members;
 pub mod offsets;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use esker_gateway_core::groups as core;
@@ -27,7 +28,7 @@ pub async fn answer(session: &Session, call: &Call, request: Request) -> Option<
         Request::OffsetCommit(r) => Response::OffsetCommit(offsets::commit(session, call, r).await),
         Request::OffsetFetch(r) => Response::OffsetFetch(offsets::fetch(session, call, r).await),
         Request::OffsetDelete(r) => Response::OffsetDelete(offsets::delete(session, r).await),
-        Request::DescribeGroups(r) => Response::DescribeGroups(admin::describe(session, r).await),
+        Request::DescribeGroups(r) => Response::DescribeGroups(admin::describe(session, call, r).await),
         Request::ListGroups(r) => Response::ListGroups(admin::list(session, r).await),
         Request::DeleteGroups(r) => Response::DeleteGroups(admin::delete(session, r).await),
         Request::ConsumerGroupHeartbeat(r) => {
@@ -46,6 +47,13 @@ async fn ask(session: &Session, request: core::Request) -> Result<core::Response
 /// The code for a result of [`ask`] that is not the expected success.
 fn failure(result: Result<core::Response, i16>) -> i16 {
     result.map_or_else(|code| code, |response| response.refusal().map_or(code::UNKNOWN_SERVER_ERROR, ErrorCode::kafka))
+}
+
+/// Each name once, in the order of the request.
+fn distinct(mut names: Vec<String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    names.retain(|name| seen.insert(name.clone()));
+    names
 }
 
 /// Of an outcome that says nothing else.

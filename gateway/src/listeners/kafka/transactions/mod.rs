@@ -4,8 +4,8 @@ mod producer;
 mod tools;
 
 use esker_gateway_core::transactions::Identity;
-use esker_kafka::{Request, Response, code};
-use esker_types::{ErrorCode, ProducerId};
+use esker_kafka::{Request, Response};
+use esker_types::ProducerId;
 
 use super::session::{Call, Session};
 
@@ -14,8 +14,8 @@ pub use self::producer::init;
 /// Answers a request about transactions. None: it is of another API.
 pub async fn answer(session: &Session, call: &Call, request: Request) -> Option<Response> {
     Some(match request {
-        Request::AddPartitionsToTxn(r) => Response::AddPartitionsToTxn(producer::join(session, call, r).await),
-        Request::AddOffsetsToTxn(r) => Response::AddOffsetsToTxn(producer::join_group(session, call, r).await),
+        Request::AddPartitionsToTxn(r) => Response::AddPartitionsToTxn(producer::join(session, r).await),
+        Request::AddOffsetsToTxn(r) => Response::AddOffsetsToTxn(producer::join_group(session, r).await),
         Request::EndTxn(r) => Response::EndTxn(producer::end(session, call, r).await),
         Request::TxnOffsetCommit(r) => Response::TxnOffsetCommit(producer::commit(session, call, r).await),
         Request::DescribeProducers(r) => Response::DescribeProducers(tools::producers(session, r).await),
@@ -30,12 +30,4 @@ pub async fn answer(session: &Session, call: &Call, request: Request) -> Option<
 fn identity(producer_id: i64, epoch: i16) -> Option<Identity> {
     let producer = ProducerId(u64::try_from(producer_id).ok()?);
     (epoch >= 0).then_some(Identity { producer, epoch })
-}
-
-/// `knows_fenced`: the version has a code of its own for producers that were replaced.
-fn error_code(error: ErrorCode, knows_fenced: bool) -> i16 {
-    match error {
-        ErrorCode::ProducerFenced if !knows_fenced => code::INVALID_PRODUCER_EPOCH,
-        error => error.kafka(),
-    }
 }

@@ -9,7 +9,7 @@ use esker_kafka::{
 use esker_metadata_core::rights::Operation;
 use esker_types::{ErrorCode, PartitionId, ProducerId};
 
-use super::{error_code, identity};
+use super::identity;
 use crate::admin::producers;
 use crate::listeners::kafka::errors;
 use crate::listeners::kafka::groups::offsets::commit_each;
@@ -45,12 +45,7 @@ async fn ask_identity(session: &Session, request: Request) -> Result<Identity, E
     }
 }
 
-pub async fn init(
-    session: &Session,
-    call: &Call,
-    id: String,
-    request: &init_producer_id::Request,
-) -> init_producer_id::Response {
+pub async fn init(session: &Session, id: String, request: &init_producer_id::Request) -> init_producer_id::Response {
     let begun = async {
         may_use(session, &id)?;
         if id.is_empty() {
@@ -64,7 +59,7 @@ pub async fn init(
             connection: session.number,
         };
         let identity = ask_identity(session, Request::Init(init)).await;
-        identity.map_err(|error| error_code(error, call.version >= 4))
+        identity.map_err(ErrorCode::kafka)
     };
     match begun.await {
         Ok(identity) => init_producer_id::Response {
@@ -84,7 +79,6 @@ fn wire_id(id: ProducerId) -> i64 {
 /// For a caller that may use the transactional id.
 async fn add(
     session: &Session,
-    call: &Call,
     id: String,
     identity: Option<Identity>,
     partitions: Vec<PartitionId>,
@@ -93,16 +87,12 @@ async fn add(
     let join = Join { id, identity, partitions, connection: session.number };
     match ask(session, Request::Join(join)).await {
         Response::Enrolled(Ok(_)) => Ok(()),
-        Response::Enrolled(Err(error)) => Err(error_code(error, call.version >= 2)),
+        Response::Enrolled(Err(error)) => Err(error.kafka()),
         _ => Err(code::UNKNOWN_SERVER_ERROR),
     }
 }
 
-pub async fn join(
-    session: &Session,
-    call: &Call,
-    request: add_partitions_to_txn::Request,
-) -> add_partitions_to_txn::Response {
+pub async fn join(session: &Session, request: add_partitions_to_txn::Request) -> add_partitions_to_txn::Response {
     let authorized = may_use(session, &request.v3_and_below_transactional_id);
     let find = |topic: &str, index| {
         authorized?;
@@ -120,7 +110,7 @@ pub async fn join(
         false => {
             let producer = identity(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
             let partitions = found.iter().filter_map(|found| found.ok()).collect();
-            add(session, call, request.v3_and_below_transactional_id, producer, partitions).await
+            add(session, request.v3_and_below_transactional_id, producer, partitions).await
         }
     };
     let mut found = found.into_iter();
@@ -141,17 +131,13 @@ pub async fn join(
 }
 
 /// The group's offsets are in the log of its coordinator: that is the partition which joins.
-pub async fn join_group(
-    session: &Session,
-    call: &Call,
-    request: add_offsets_to_txn::Request,
-) -> add_offsets_to_txn::Response {
+pub async fn join_group(session: &Session, request: add_offsets_to_txn::Request) -> add_offsets_to_txn::Response {
     let joined = async {
         may_use(session, &request.transactional_id)?;
         session.caller().authorize(Operation::Read, Resource::Group(&request.group_id)).map_err(errors::denied)?;
         let partition = log_of(session, &request.group_id).await?;
         let producer = identity(request.producer_id, request.producer_epoch);
-        add(session, call, request.transactional_id, producer, vec![partition]).await
+        add(session, request.transactional_id, producer, vec![partition]).await
     };
     let error_code = joined.await.err().unwrap_or(code::NONE);
     add_offsets_to_txn::Response { throttle_time_ms: 0, error_code }
@@ -178,7 +164,7 @@ pub async fn end(session: &Session, call: &Call, request: end_txn::Request) -> e
             fresh: if raises { fresh(session).await? } else { ProducerId(0) },
             connection: session.number,
         };
-        ask_identity(session, Request::End(end)).await.map_err(|error| error_code(error, call.version >= 2))
+        ask_identity(session, Request::End(end)).await.map_err(ErrorCode::kafka)
     };
     match ended.await {
         Ok(identity) => end_txn::Response {
