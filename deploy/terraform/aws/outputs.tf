@@ -5,7 +5,7 @@ locals {
   certificates = merge(
     { admin = { role = "admin", san = "localhost" } },
     { for name, node in local.nodes : name => { role = node.role, san = aws_network_interface.node[name].private_ip } },
-    { for slot in local.slots : slot.name => { role = "gateway", san = slot.address } },
+    { for slot in local.slots : slot.name => { role = "gateway", san = join(" --san ", concat([slot.address], aws_lb.bootstrap[*].dns_name)) } },
   )
 }
 
@@ -15,8 +15,8 @@ output "esker_server" {
 }
 
 output "kafka_bootstrap_servers" {
-  description = "For Kafka clients."
-  value       = replace(local.server, ":4433", ":9092")
+  description = "For Kafka clients: the load balancer, or without it all gateway addresses, used or not."
+  value       = var.bootstrap_load_balancer ? "${aws_lb.bootstrap[0].dns_name}:9092" : replace(local.server, ":4433", ":9092")
 }
 
 output "certificates" {

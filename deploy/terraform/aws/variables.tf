@@ -161,17 +161,23 @@ variable "login" {
   default     = []
 
   validation {
-    condition     = alltrue([for mechanism in var.login : contains(["scram-sha-256", "scram-sha-512", "oauthbearer"], mechanism)])
+    condition     = alltrue([for mechanism in var.login : contains(["scram-sha-256", "scram-sha-512", "oauthbearer"], lower(mechanism))])
     error_message = "login: scram-sha-256, scram-sha-512 or oauthbearer."
   }
   validation {
-    condition     = var.kafka_tls || !contains(var.login, "oauthbearer")
+    condition     = var.kafka_tls || !contains([for mechanism in var.login : lower(mechanism)], "oauthbearer")
     error_message = "login: oauthbearer requires kafka_tls = true."
   }
 }
 
 variable "kafka_tls" {
   description = "TLS on the Kafka listener, with the gateway's certificate. The native listener always uses TLS."
+  type        = bool
+  default     = false
+}
+
+variable "bootstrap_load_balancer" {
+  description = "An internal Network Load Balancer as the Kafka bootstrap address. Recommended: without it, Kafka clients wait at unused gateway addresses. After turning it on, renew the certificates."
   type        = bool
   default     = false
 }

@@ -113,6 +113,28 @@ run "in_a_vpc_that_is_there" {
   }
 }
 
+run "one_bootstrap_name" {
+  command = apply
+
+  variables {
+    bootstrap_load_balancer = true
+    login                   = ["SCRAM-SHA-512"]
+  }
+
+  assert {
+    condition     = output.kafka_bootstrap_servers == "bootstrap.example.com:9092"
+    error_message = "Kafka clients get no unused address"
+  }
+  assert {
+    condition     = toset(aws_lb_target_group_attachment.bootstrap[*].target_id) == toset(local.slots[*].address)
+    error_message = "every gateway address is a target"
+  }
+  assert {
+    condition     = length(regexall("--role gateway .* --san bootstrap.example.com", output.certificates)) == length(local.slots)
+    error_message = "every gateway certificate has the bootstrap name"
+  }
+}
+
 run "mistakes_are_named" {
   command = plan
 

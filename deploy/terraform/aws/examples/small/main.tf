@@ -12,6 +12,9 @@ module "esker" {
   # TLS, SCRAM authentication and ACLs for all clients.
   login     = ["scram-sha-512"]
   kafka_tls = true
+
+  # One bootstrap address for Kafka clients.
+  bootstrap_load_balancer = true
 }
 
 variable "package" {
