@@ -15,10 +15,10 @@ from hosts import until
 
 PACKAGES = ("kubernetes-server", "kubernetes-client", "etcd", "coredns")
 STORE = "http://127.0.0.1:2379"
-SERVER = "https://127.0.0.1:6443"
 TOKEN = "administrator"
 NAMESPACE = "/api/v1/namespaces/default"
 CONTROLLERS = "statefulset,deployment,replicaset,job,endpointslice,serviceaccount,garbagecollector,persistentvolume-binder,pvc-protection"
+CONTROLLERS += ",disruption"
 VOLUMES = 10
 COREFILE = """cluster.local {{
     bind {address}
@@ -39,29 +39,28 @@ COREFILE = """cluster.local {{
 """
 
 
-class Kubernetes:
-    """Everything but the kubelet. CoreDNS caches answers for `dns_seconds`, and prefers those in the hosts file `pinned`."""
+class ControlPlane:
+    """etcd, the controller manager, and the API server on `address`."""
 
-    def __init__(self, programs: Path, folder: Path, dns_seconds: int) -> None:
+    def __init__(self, programs: Path, folder: Path, address: str, *options: str) -> None:
+        self.server = f"https://{address}:6443"
+        self.variables = {"KUBERNETES_SERVICE_HOST": address, "KUBERNETES_SERVICE_PORT": "6443"}
         self.programs, self.folder, self.config = programs, folder, folder / "config"
         self.running: list[subprocess.Popen[bytes]] = []
         folder.mkdir()
         authority = folder / "apiserver.crt"
         self.config.write_text(json.dumps({
             "apiVersion": "v1", "kind": "Config", "current-context": "here",
-            "clusters": [{"name": "here", "cluster": {"server": SERVER, "certificate-authority": str(authority)}}],
+            "clusters": [{"name": "here", "cluster": {"server": self.server, "certificate-authority": str(authority)}}],
             "users": [{"name": "admin", "user": {"token": TOKEN}}],
             "contexts": [{"name": "here", "context": {"cluster": "here", "user": "admin"}}],
         }))
         self.config.chmod(0o600)
         (folder / "tokens").write_text(f"{TOKEN},admin,1,system:masters\n")
-        self.pinned = folder / "pinned"
-        self.pinned.touch()
-        (folder / "Corefile").write_text(COREFILE.format(address=pods.ROUTER, config=self.config, pinned=self.pinned, seconds=dns_seconds))
         pods.run("openssl", "ecparam", "-genkey", "-noout", "-name", "prime256v1", "-out", folder / "key")
         self.start("etcd", f"--data-dir={folder}/etcd", f"--listen-client-urls={STORE}", f"--advertise-client-urls={STORE}")
         self.start(
-            "kube-apiserver", f"--etcd-servers={STORE}", "--bind-address=127.0.0.1", f"--advertise-address={pods.ROUTER}",
+            "kube-apiserver", f"--etcd-servers={STORE}", f"--bind-address={address}", f"--advertise-address={address}", *options,
             f"--cert-dir={folder}", "--service-cluster-ip-range=10.96.0.0/16", "--service-account-issuer=https://kubernetes",
             f"--service-account-key-file={folder}/key", f"--service-account-signing-key-file={folder}/key",
             f"--token-auth-file={folder}/tokens", "--disable-admission-plugins=TaintNodesByCondition",
@@ -71,16 +70,8 @@ class Kubernetes:
         self.trust.verify_flags &= ~ssl.VERIFY_X509_STRICT
         until("the API server is ready", self.is_ready)
         self.call("PATCH", NAMESPACE, {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
-        self.add_storage()
-        self.nodes = 0
-        self.add_node()
-        client = [f"--kubeconfig={self.config}", "--leader-elect=false", "--secure-port=0"]
-        self.start("kube-controller-manager", *client, f"--controllers={CONTROLLERS}")
-        self.start("kube-scheduler", *client)
-        # The zeros keep kube-proxy from changing conntrack settings, some of which apply to the whole machine.
-        unchanged = [f"--conntrack-{name}=0" for name in ("max-per-core", "tcp-timeout-established", "tcp-timeout-close-wait")]
-        self.start("kube-proxy", client[0], "--proxy-mode=nftables", "--hostname-override=node-0.nodes.test", *unchanged)
-        self.start("coredns", f"-conf={folder}/Corefile")
+        self.client = [f"--kubeconfig={self.config}", "--leader-elect=false", "--secure-port=0"]
+        self.start("kube-controller-manager", *self.client, f"--controllers={CONTROLLERS}")
 
     def start(self, program: str, *options: str) -> None:
         with (self.folder / f"{program}.log").open("w") as log:
@@ -102,7 +93,7 @@ class Kubernetes:
     def open(self, method: str, path: str, body: Object | None = None) -> Any:
         kind = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": kind}
-        request = urllib.request.Request(SERVER + path, body and json.dumps(body).encode() or None, headers, method=method)
+        request = urllib.request.Request(self.server + path, body and json.dumps(body).encode() or None, headers, method=method)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.trust))
         return opener.open(request)
 
@@ -122,6 +113,30 @@ class Kubernetes:
                 event = json.loads(line)
                 if event["type"] in ("ADDED", "MODIFIED"):
                     yield event["object"]
+
+    def write_service_account(self, name: str, folder: Path) -> None:
+        """The files that a kubelet mounts for a service account."""
+        token = self.call("POST", f"{NAMESPACE}/serviceaccounts/{name}/token", {"spec": {"expirationSeconds": 86400}})["status"]["token"]
+        for file, text in {"token": token, "namespace": "default", "ca.crt": (self.folder / "apiserver.crt").read_text()}.items():
+            (folder / file).write_text(text)
+
+
+class Kubernetes(ControlPlane):
+    """Everything but the kubelet. CoreDNS caches answers for `dns_seconds`, and prefers those in the hosts file `pinned`."""
+
+    def __init__(self, programs: Path, folder: Path, dns_seconds: int) -> None:
+        super().__init__(programs, folder, pods.ROUTER)
+        self.pinned = folder / "pinned"
+        self.pinned.touch()
+        (folder / "Corefile").write_text(COREFILE.format(address=pods.ROUTER, config=self.config, pinned=self.pinned, seconds=dns_seconds))
+        self.add_storage()
+        self.nodes = 0
+        self.add_node()
+        self.start("kube-scheduler", *self.client)
+        # The zeros keep kube-proxy from changing conntrack settings, some of which apply to the whole machine.
+        unchanged = [f"--conntrack-{name}=0" for name in ("max-per-core", "tcp-timeout-established", "tcp-timeout-close-wait")]
+        self.start("kube-proxy", self.client[0], "--proxy-mode=nftables", "--hostname-override=node-0.nodes.test", *unchanged)
+        self.start("coredns", f"-conf={folder}/Corefile")
 
     def add_node(self) -> None:
         """Each node has its own zone. The name has dots, as on EKS."""

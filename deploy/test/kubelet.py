@@ -69,7 +69,7 @@ class Kubelet:
 
     def stop(self) -> None:
         """Gateways first, so that they do not wait for roles that are gone."""
-        for role in ("admin", "gateway", "bookie", "metadata"):
+        for role in ("roller", "admin", "gateway", "bookie", "metadata"):
             leaving = [pod for pod in self.live() if pod.role == role]
             for pod in leaving:
                 pod.leaving.set()
@@ -157,6 +157,9 @@ class Pod(threading.Thread):
             os.chown(path, 0, SECURE["fsGroup"])
             path.chmod(0o2775)
             return path
+        if volume["name"].startswith("kube-api-access-"):
+            self.api.write_service_account(self.spec["serviceAccountName"], path)
+            return path
         source = volume.get("secret") or volume["configMap"]
         data = self.data("secrets", source["secretName"]) if "secret" in volume else self.data("configmaps", source["name"])
         items = {item["key"]: item["path"] for item in source.get("items", [])} or {key: key for key in data}
@@ -172,7 +175,7 @@ class Pod(threading.Thread):
 
     def environment(self, container: Object) -> dict[str, str]:
         fields = {"metadata.name": self.name, "spec.nodeName": self.spec["nodeName"]}
-        found = {"KUBERNETES_SERVICE_HOST": "10.96.0.1"}
+        found = dict(self.api.variables)
         for source in container.get("envFrom", []):
             found |= self.data("secrets", source["secretRef"]["name"])
         for entry in container.get("env", []):

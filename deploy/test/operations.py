@@ -32,11 +32,11 @@ def careful_upgrade(release: Release) -> str:
     release.apply("--set=updates=OnDelete", "--set=image.tag=careful")
     until("the admin pod is replaced", lambda: any(pod.role == "admin" for pod in deleted))
     release.wait()
-    assert {pod.role for pod in deleted} <= {"admin", "init"}, f"restarted automatically: {deleted}"
+    assert {pod.role for pod in deleted} <= {"admin", "init", "roller"}, f"restarted automatically: {deleted}"
     release.run(f"esker topic create careful --partitions 8; {ALL_IS_WELL}")
     load = Load(release.folder, release.client_environment(), "careful", RATE)
     release.run(f"{chart.ROOT}/deploy/package/esker-roll --settle 2 --restart 'kubectl delete pod {{name}}' | tee roll.log >&2")
-    roles = [pod.role for pod in deleted if pod.role not in ("admin", "init")]
+    roles = [pod.role for pod in deleted if pod.role not in ("admin", "init", "roller")]
     assert roles == ["metadata"] * 3 + ["bookie"] * 3 + ["gateway"] * 3, roles
     return load.finish()
 

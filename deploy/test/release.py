@@ -90,7 +90,7 @@ class Release:
         self.api.check_running()
         for found in self.api.items("statefulsets"):
             spec, status = found["spec"], found["status"]
-            counts = ["readyReplicas"] + ["updatedReplicas"] * (spec["updateStrategy"]["type"] == "RollingUpdate")
+            counts = ["readyReplicas"] + ["updatedReplicas"] * ("esker/rollout" in found["metadata"]["annotations"])
             if status.get("observedGeneration") != found["metadata"]["generation"]:
                 return False
             if any(status.get(count) != spec["replicas"] for count in counts):

@@ -78,7 +78,7 @@ def under_load(release: Release, say: Callable[[str], None]) -> None:
     assert not after & set(before.values()), "a pod kept its IP address"
     for role in ROLES:
         order = [pod.name for pod in release.kubelet.deleted if pod.role == role]
-        assert order == sorted((name for name in before if role in name), reverse=True), order
+        assert order == sorted(name for name in before if role in name), order
     assert [pod.role for pod in release.kubelet.pods.values()].count("init") == 2, "the new version's init job did not run"
     times = ", ".join(f"{name.removeprefix('esker-')} {seconds:.0f} s" for name, seconds in sorted(stale.seconds.items()))
     say(f"upgraded: {len(before)} pods have new IP addresses; stale DNS: {times}")

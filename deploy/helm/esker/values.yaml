@@ -102,8 +102,12 @@ tls:
   # Each role's certificate is good for so many nodes. A change restarts them all.
   nodes: 32
 
-# Restarts after `helm upgrade`. RollingUpdate: one node of each role at a time. OnDelete: when you delete pods, as esker-roll does.
+# Restarts after `helm upgrade`. RollingUpdate: the chart's roller pod replaces one node of each role at a time; it has a Role for that.
+# OnDelete: when you delete pods, as esker-roll does.
 updates: RollingUpdate
+
+# Pods that a lower `replicas` may stop, because you have drained them or removed them from the quorum: [esker-metadata-4]
+decommissioned: []
 
 # Longest time for which cluster DNS and node-local caches together keep an old answer. A new pod waits this long before it starts, so
 # that peers and clients can reach it. CoreDNS caches for 30 s by default. 0 turns the wait off.

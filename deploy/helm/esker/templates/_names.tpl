@@ -37,6 +37,11 @@ app.kubernetes.io/component: {{ .role }}
 {{- if .Values.serviceAccount.create }}{{ .Values.serviceAccount.name | default (include "esker.name" .) }}{{ else }}{{ .Values.serviceAccount.name | default "default" }}{{ end -}}
 {{- end }}
 
+{{/* Changes with the chart's version and with any value. */}}
+{{- define "esker.rollout" -}}
+{{- list .Chart.Version .Chart.AppVersion .Values | toJson | sha256sum | trunc 16 -}}
+{{- end }}
+
 {{/* The most gateways that there will be. */}}
 {{- define "esker.gateways" -}}
 {{- if .Values.gateway.autoscaling.enabled }}{{ .Values.gateway.autoscaling.max }}{{ else }}{{ .Values.gateway.replicas }}{{ end -}}

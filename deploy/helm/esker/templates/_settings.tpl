@@ -97,6 +97,9 @@ gateway.listeners.outside.key: /etc/esker/outside/tls.key
 - { name: ESKER_{{ $key }}__ADVERTISED, value: "{{ $host }}:{{ ternary 4441 4451 (eq .role "metadata") }}" }
 {{- else }}
 {{- $outside := $values.gateway.outside }}
+{{- with (($values.gateway.resources).requests).cpu }}
+- { name: ESKER_CPU_REQUEST, value: {{ quote . }} }
+{{- end }}
 - { name: ESKER_GATEWAY__INTERNAL__ADVERTISED, value: "{{ $host }}:4434" }
 - { name: ESKER_GATEWAY__QUIC__CERT, value: {{ $cert }} }
 - { name: ESKER_GATEWAY__QUIC__KEY, value: /etc/esker/tls/{{ $file }}.key }

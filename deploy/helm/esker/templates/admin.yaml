@@ -13,6 +13,7 @@ spec:
   template:
     metadata:
       labels: {{- include "esker.selector" $of | nindent 8 }}
+{{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
     spec: {{- include "esker.pod" . | nindent 6 }}
       containers:
         - name: admin {{- include "esker.container" . | nindent 10 }}

@@ -35,11 +35,11 @@ spec:
       policies: [{ type: Pods, value: 1, periodSeconds: 120 }]
 {{- end }}
 {{- end }}
-{{- if and (has "oauthbearer" .Values.gateway.login) (not .Values.gateway.kafkaTls) }}
+{{- if and (contains "oauthbearer" (join " " .Values.gateway.login | lower)) (not .Values.gateway.kafkaTls) }}
 {{- fail "gateway.login: oauthbearer requires TLS: set gateway.kafkaTls=true" }}
 {{- end }}
 {{- $mechanisms := concat .Values.gateway.login (ternary $outside.kafka.login list $outside.enabled) }}
-{{- if and (has "oauthbearer" $mechanisms) (not (hasKey .Values.gateway.settings "gateway.tokens.keys")) }}
+{{- if and (contains "oauthbearer" (join " " $mechanisms | lower)) (not (hasKey .Values.gateway.settings "gateway.tokens.keys")) }}
 {{- fail "oauthbearer requires gateway.tokens.keys, gateway.tokens.issuer and gateway.tokens.audience in gateway.settings" }}
 {{- end }}
 {{- if $outside.enabled }}

@@ -3,6 +3,7 @@
 {{- define "esker.init.pod" }}
 metadata:
   labels: {{- include "esker.selector" (dict "root" . "role" "init") | nindent 4 }}
+{{- with .Values.podLabels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec: {{- include "esker.pod" . | nindent 2 }}
   restartPolicy: OnFailure
   containers:

@@ -17,6 +17,17 @@
 {{- fail (printf "%s.disk.size is %s, but StatefulSet %s has %s and Kubernetes cannot change it in place: resize its PersistentVolumeClaims, run `kubectl -n %s delete statefulset %s --cascade=orphan` (the pods keep running), then upgrade again" $role $values.disk.size $name $size $.Release.Namespace $name) }}
 {{- end }}
 {{- end }}
+{{- /* Kubernetes stops all removed pods at once. Only the loss of one spare bookie is harmless. */}}
+{{- $removed := untilStep (int $values.replicas) (int $live.replicas) 1 }}
+{{- if or (eq $role "metadata") (and (eq $role "bookie") (or (gt (len $removed) 1) (lt (int $values.replicas) 3))) }}
+{{- range $removed }}
+{{- $pod := printf "%s-%d" $name . }}
+{{- if not (has $pod ($.Values.decommissioned | default list)) }}
+{{- $command := printf (ternary "metadata remove %s" "bookie drain %s --wait" (eq $role "metadata")) $pod }}
+{{- fail (printf "lowering %s.replicas from %v to %v can take a quorum down: run `esker %s`, then add %s to the value `decommissioned`" $role $live.replicas $values.replicas $command $pod) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $cache := ternary (include "esker.cache.size" $) "" (eq $role "gateway") }}
 ---
 apiVersion: v1
@@ -61,6 +72,10 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "esker.labels" $of | nindent 4 }}
+{{- if eq $.Values.updates "RollingUpdate" }}
+  annotations:
+    esker/rollout: {{ include "esker.rollout" $ | quote }}
+{{- end }}
 spec:
   serviceName: {{ $name }}
 {{- if not $scaled }}
@@ -71,7 +86,8 @@ spec:
 {{- end }}
   # A quorum is ready only when most of it runs.
   podManagementPolicy: Parallel
-  updateStrategy: { type: {{ $.Values.updates }} }
+  # With Parallel, Kubernetes' rolling update can stop a pod while another one is down. roller.yaml replaces it.
+  updateStrategy: { type: OnDelete }
   # Time for partitions and copies to settle before the next one.
   minReadySeconds: 10
   selector:
