@@ -22,13 +22,13 @@ impl State {
         for result in after.apply::<AllRules>(self.wall().0, &[DrainBookie { bookie, draining: true }.into()]).results {
             result?;
         }
-        let (was_writable, is_writable) = (self.can_place(), after.can_place());
+        let (was_writable, is_writable) = (self.accepts_writes(), after.accepts_writes());
         let quorums = self.topics().map(|topic| topic.settings.quorum);
         let blocked_topics = quorums.filter(|quorum| was_writable(*quorum) && !is_writable(*quorum)).count() as u64;
         Ok(DrainEffect { duty: after.duty(bookie), blocked_topics })
     }
 
-    fn can_place(&self) -> impl Fn(Quorum) -> bool {
+    fn accepts_writes(&self) -> impl Fn(Quorum) -> bool {
         let zones = self.zones();
         move |quorum| zones.capacity(quorum, self.takers().map(|bookie| bookie.id)) >= usize::from(quorum.ack)
     }
