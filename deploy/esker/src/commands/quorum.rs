@@ -191,7 +191,7 @@ async fn status(connect: &crate::args::Connect, json: bool) -> Result<()> {
     }
     println!("cluster {id}, version {}, revision {}", status.version, status.revision);
     let (topics, partitions) = (table::count(status.topics, "topic"), table::count(status.partitions, "partition"));
-    println!("{topics}, {partitions} ({} without a leader)", status.ownerless);
+    println!("{topics}, {partitions} ({} without a leader), including internal ones", status.ownerless);
     println!(
         "{} on bookies, {} in objects before compression",
         table::bytes(status.bookie_bytes),
