@@ -46,6 +46,7 @@ pub async fn resume_at(mirror: &Mirror, topic: &Topic, index: u32) -> Result<Opt
         && !target.in_flight
         && target.last_stable == target.end
         && end >= target.end;
+    let has_continued = is_complete && end > target.end;
     let end = if is_complete { target.end } else { end };
     // A partition that was added after the promotion has no mirrored records.
     let mirrored_to = target.mirrored_to.unwrap_or(0);
@@ -75,6 +76,11 @@ pub async fn resume_at(mirror: &Mirror, topic: &Topic, index: u32) -> Result<Opt
             return Err(foreign(format!("it ends at offset {end}")));
         }
         let from = common.start.max(mirrored_to).max(end - OVERLAP).min(end);
+        if has_continued && from == end {
+            let reason =
+                format!("the source has continued after offset {end}, and no earlier record is left to compare");
+            return Err(Error::Rejected(reason));
+        }
         if let (_, Some(difference)) = mirror.compare(&pair, from..end).await? {
             return Err(foreign(difference));
         }
