@@ -47,7 +47,7 @@ pub struct KafkaListener {
     pub address: SocketAddr,
     listener: TcpListener,
     /// Replaced when the files change.
-    tls: Option<ArcSwap<rustls::ServerConfig>>,
+    pub(super) tls: Option<ArcSwap<rustls::ServerConfig>>,
     names: Names,
 }
 
