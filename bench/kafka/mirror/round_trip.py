@@ -46,7 +46,7 @@ NEEDS = {
     "failover --yes": ([], ["topic:trip-* alter"]),
     "back": (["topic READ", "topic WRITE", "topic DESCRIBE_CONFIGS", "cluster ALTER"], ["topic:trip-* read", "group:esker-mirror-* read"]),
     "back --finish": (["topic READ", "topic WRITE", "topic DESCRIBE_CONFIGS", "group READ", "cluster ALTER"],
-                      ["topic:trip-* read", "topic:trip-* alter", "group:trip-* read", "group:esker-mirror-* read"]),
+                      ["topic:trip-* read", "topic:trip-* alter", "group:trip-* describe", "group:esker-mirror-* read"]),
     "adopt": (["topic READ"], ["topic:trip-* read", "topic:trip-* alter"]),
 }
 STEPS = {"promote": 5, "promote --cancel": 2, "failover --yes": 1, "back": 2, "back --finish": 4, "adopt": 1}
