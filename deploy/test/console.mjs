@@ -269,8 +269,8 @@ try {
   const opened = await followLinks(page, Object.entries(PAGES).filter(([name]) => !FAILING.includes(name)).map(([, path]) => path));
   await sorting();
   await subscriptions();
-  await compareWithCli(page, url);
-  console.log(`  links lead to ${opened} pages, and the figures are the CLI's`);
+  console.log(`  links lead to ${opened} pages`);
+  if (folder || process.env.ESKER_LONG) await compareWithCli(page, url);
 
   await page.goto(url);
   await press("Topics");

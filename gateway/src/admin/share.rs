@@ -72,6 +72,8 @@ fn check_name(caller: Caller<'_>, heartbeat: &ShareHeartbeat) -> Result<(), Refu
     let Some(topic) = taken.filter(|_| heartbeat.epoch >= 0) else { return Ok(()) };
     groups::authorize(caller, &Request::ShareHeartbeat(heartbeat.clone()))?;
     let message = format!("{group:?} is a native subscription of topic {topic:?}: use another group.id");
+    // librdkafka shows only the error code.
+    tracing::info!("rejected a share consumer: {message}");
     Err(Refusal::Invalid(ErrorInfo::new(ErrorCode::InconsistentGroupProtocol, message)))
 }
 

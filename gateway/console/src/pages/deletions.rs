@@ -64,7 +64,11 @@ fn row(entry: &Deletion) -> Vec<Cell> {
         Cell::ranked(offsets.unwrap_or_default(), entry.from),
         Cell::text(entry.origin()),
         optional((entry.last_ms > 0).then(|| second(entry.last_ms))),
-        optional(entry.undeletable_until_ms.map(|until| format!("{from}until {}", second(until)))),
+        Cell::text(
+            entry
+                .undeletable_until_ms
+                .map_or_else(|| "no".to_owned(), |until| format!("{from}until {}", second(until))),
+        ),
     ]
 }
 

@@ -30,7 +30,8 @@ struct Picture {
     /// Without Esker's own.
     topics: usize,
     partitions: u64,
-    internal_partitions: u64,
+    /// Gateways also lead those of internal and deleted topics.
+    other_partitions: u64,
     ownerless: u64,
     bookie_bytes: String,
     object_bytes: String,
@@ -69,16 +70,17 @@ impl Picture {
         // Where bookies let go of as much as they take, the bucket shows that something comes.
         let come = come.filter(|pace| *pace > 0).or(to_bookies.max(to_bucket));
         let (quiet, full) = ("idle".to_owned(), "replicating".to_owned());
-        let internal_partitions =
-            topics.iter().filter(|topic| topic.internal).map(|topic| u64::from(topic.partitions)).sum();
+
         let topics = topics.iter().filter(|topic| !topic.internal);
+        let partitions = topics.clone().map(|topic| u64::from(topic.partitions)).sum();
+        let led: u64 = status.gateways.iter().map(|gateway| gateway.partitions).sum();
         Self {
             gateways: cluster::gateways(status),
             bookies: cluster::bookies(status),
             metadata: cluster::metadata(status),
-            topics: topics.clone().count(),
-            partitions: topics.map(|topic| u64::from(topic.partitions)).sum(),
-            internal_partitions,
+            topics: topics.count(),
+            partitions,
+            other_partitions: (led + status.ownerless).saturating_sub(partitions),
             ownerless: status.ownerless,
             bookie_bytes: text::bytes(status.bookie_bytes),
             object_bytes: text::bytes(status.object_bytes),

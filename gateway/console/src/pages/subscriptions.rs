@@ -132,6 +132,11 @@ pub async fn show(
         vec![Cell::text(&pair.key), Cell::text(&pair.value), Cell::text(text::meaning(&pair.key, &pair.value))]
     });
     let header = format!("__dlq.errors.group={}", if info.kind == "timers" { "" } else { name });
+    let mut charts = Chart::of_subscription(&caller.link.backlog_history(&info, backlog));
+    // Timers report no age.
+    if info.kind == "timers" {
+        charts.truncate(1);
+    }
     render(&Details {
         top,
         tabs: tabs::of_subscription(topic, name, ""),
@@ -151,7 +156,7 @@ pub async fn show(
         dead,
         dead_url: format!("/topics/{}/messages?header={}", link(&info.dead_letter_topic), link(&header)),
         actions_url: which.url("/actions"),
-        charts: Chart::of_subscription(&caller.link.backlog_history(&info, backlog)),
+        charts,
         partitions: Table::sorted(
             &which.url(""),
             &listing,
