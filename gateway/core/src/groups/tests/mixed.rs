@@ -158,9 +158,9 @@ fn classic_members_of_a_mixed_group_must_not_dawdle() {
     world.pass(11 * SECOND);
     assert_eq!(syncs(&mut world, &a), Err(ErrorCode::UnknownMember));
     let a = joins(&mut world, cooperative(member(""), &[]));
-    let members = vec![member(&a.member), member("b")];
+    let members = vec![member(&a.member), member("b"), member("c")];
     let left = world.ask(Request::Leave(Leave { group: "g".into(), members }));
-    assert_eq!(left, Response::Leave(Ok(vec![Ok(()), Err(ErrorCode::UnknownMember)])));
+    assert_eq!(left, Response::Leave(Ok(vec![Ok(()), Ok(()), Err(ErrorCode::UnknownMember)])));
 }
 
 #[test]

@@ -80,7 +80,12 @@ pub async fn describe(session: &Session, request: describe_api::Request) -> desc
                     if request.include_authorized_operations { session.group_operations(&group) } else { i32::MIN };
                 shown(group, described, operations)
             }
-            other => describe_api::Group { error_code: failure(other), group_id: group, ..Default::default() },
+            other => {
+                let error_code = failure(other);
+                let error_message =
+                    (error_code == code::GROUP_ID_NOT_FOUND).then(|| bounded(format!("Group {group} not found.")));
+                describe_api::Group { error_code, error_message, group_id: group, ..Default::default() }
+            }
         });
     }
     describe_api::Response { throttle_time_ms: 0, groups }
