@@ -201,7 +201,7 @@ class Trip:
         if AclOperation.WRITE in described[ORDERS].result(PATIENCE).authorized_operations:
             expect("both clusters accept records", self.new.is_accepted(), False)
 
-    def is_rejected(self, command: str, reason: str = "lacks|AUTHORIZATION_FAILED|requires|not authorized|may not") -> None:
+    def is_rejected(self, command: str, reason: str = "lacks|AUTHORIZATION_FAILED|requires|not allowed") -> None:
         before = self.state()
         for option in (" --dry-run", ""):
             printed = self.run(command + option, 1)

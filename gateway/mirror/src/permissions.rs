@@ -19,8 +19,9 @@ impl Mirror {
 
     /// Read and Write on the source's topics. The fence hides Write from the broker's report, so the ACLs are evaluated.
     pub(crate) async fn check_source_topics(&self, topics: &[Topic], progress: Progress<'_>) -> Result<()> {
-        let seen = Retry::run(&self.source, || self.source.topic_operations(None)).await?;
         let (all, principal) = (self.source_acls().await?.unwrap_or_default(), self.config.source_principal.as_deref());
+        // Read second, because another `back` can lift the fence meanwhile.
+        let seen = Retry::run(&self.source, || self.source.topic_operations(None)).await?;
         let fences = fence::installed(&all);
         for name in topics.iter().map(|topic| &topic.at_source) {
             let may = |operation| seen.topics.get(name).is_some_and(|at| acl::permits(at.operations, operation));
