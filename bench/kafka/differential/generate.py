@@ -41,6 +41,32 @@ def generate(seed: int) -> Script:
     return [parse_step(line) for line in Generator(seed).script()]
 
 
+def with_members(script: Script, seed: int) -> Script:
+    """Inserts the steps of a group's members. They have their own topic, and only outages affect them."""
+    rng = random.Random(f"members {seed}")
+    protocol, result = rng.choice(["classic", "consumer", "consumer"]), []
+    present: set[str] = set()
+    for step in script:
+        result.append(step)
+        if step.verb == "restore":
+            present.clear()
+        if rng.random() < 0.7:
+            continue
+        member, draw = rng.choice("xyz"), rng.random()
+        if draw < 0.2 or not present or (draw < 0.4 and member not in present):
+            verb, variant = ("leave", "by=admin") if member in present else ("join", "static=yes")
+            line = f"{verb} {protocol}/{member} {rng.choice(['', variant])}"
+            present ^= {member}
+        elif draw < 0.9:
+            line = (f"member-commit {protocol}/{rng.choice([member, *sorted(present)])} age={rng.choice([0, 1, 1, 2, 3])} "
+                    f"partitions={''.join(rng.sample('0123', rng.choice([1, 1, 1, 2])))} offset={rng.randrange(1000)} "
+                    f"{rng.choice(['', 'by=v1', 'by=v2'])}")
+        else:
+            line = f"member-end {protocol} {rng.choice(['', '', 'abort=yes'])}"
+        result.append(parse_step(line))
+    return [*result, parse_step(f"member-end {protocol}")]
+
+
 class Generator:
     def __init__(self, seed: int) -> None:
         self.random = rng = random.Random(seed)

@@ -14,7 +14,7 @@ from pathlib import Path
 import differences
 import shares
 from apache import ApacheKafka
-from generate import generate
+from generate import generate, with_members
 from harness.script import Script, parse, render
 from runner import STEPS, Finding, Runner
 from shrink import Shrinker, reproduce
@@ -89,7 +89,7 @@ def shrink(runner: Runner, kind: str, failed: dict[str, tuple[Script, Finding]],
 def main() -> None:
     options = arguments()
     scripts = ({path.stem: parse(path.read_text()) for path in options.replay} if options.replay
-               else {f"seed {seed}": generate(seed) for seed in options.seeds})
+               else {f"seed {seed}": with_members(generate(seed), seed) for seed in options.seeds})
     if options.print:
         print("\n".join(f"# {name}\n{render(script)}" for name, script in scripts.items()), end="")
         return

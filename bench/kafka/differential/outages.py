@@ -35,6 +35,9 @@ def restore(world: World, step: Step) -> None:
         if producer.in_transaction:
             producers.init(world.kafka, producer)
     world.producers.clear()
+    # It has also lost the members of groups. Later members form new groups.
+    world.groups.clear()
+    world.group_producers.clear()
     for partition, saved in zip(partitions, in_bucket, strict=True):
         log, end = partition.esker, partition.read_kafka().end
         restored, continues_at = report[log.topic, log.index]["in_bucket_to"], log.list_offset(LATEST).offset

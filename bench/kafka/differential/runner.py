@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 import ageing
 import fetches
 import groups
+import members
 import offsets
 import outages
 import producers
@@ -30,6 +31,7 @@ STEPS: dict[str, Callable[[World, Step], None]] = {
     "create": topics.create, "recreate": topics.recreate, "config": topics.config, "delete-records": topics.delete_records,
     "produce": producers.produce, "commit": producers.end, "abort": producers.end, "fence": producers.fence, "time-out": producers.time_out,
     "commit-offset": groups.commit_offset, "committed": groups.committed,
+    "join": members.join, "leave": members.leave, "member-commit": members.commit, "member-end": members.end,
     "fetch": fetches.fetch, "consume": fetches.consume, "offsets": offsets.offsets, "share": shares.share,
     "roll": ageing.roll, "offload": ageing.offload, "evict": ageing.evict, "fold": ageing.fold, "compact": ageing.compact,
     "expire": ageing.expire, "move": ageing.move, "kill": outages.kill, "restore": outages.restore,

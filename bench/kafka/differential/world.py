@@ -13,6 +13,7 @@ from harness.client import Address, Client
 from harness.failure import Failure
 from harness.script import Step
 from partition import Partition
+from rebalance import Group
 from segments import Console
 
 T = TypeVar("T")
@@ -60,6 +61,9 @@ class World:
         self.producers: dict[str, Producer] = {}
         # Every offset that the group was asked to commit, by partition.
         self.commits: dict[str, set[int]] = {}
+        # By rebalance protocol: a group with members on each broker, and the producer of its open transaction.
+        self.groups: dict[str, list[Group]] = {}
+        self.group_producers: dict[str, Producer] = {}
         self.records_written = 0
         self.counts: Counter[str] = Counter()
 
