@@ -34,6 +34,11 @@ METRIC_SECTIONS = {
     "Object storage and cache": ("esker_store_", "esker_cache_"),
     "All nodes": ("",),
 }
+# Where DescribeConfigs does not report what applies to a subscription.
+SUBSCRIPTION_DEFAULTS = {
+    "errors.deadletterqueue.topic.name": "`TOPIC.dlq`", "share.auto.offset.reset": "not used",
+    "share.heartbeat.interval.ms": "not used", "share.session.timeout.ms": "not used",
+}
 CONFIG_TYPES = {1: "boolean", 2: "string", 3: "int", 5: "long", 6: "double", 7: "list"}
 
 
@@ -192,8 +197,9 @@ def describe_configs(address: tuple[str, int], resource: int, name: str) -> list
 def topic_configs(address: tuple[str, int]) -> str:
     def tables(configs: list[tuple[str, str, str, str, bool]]) -> list[str]:
         ignored = [config[:4] for config in configs if config[3].startswith("Ignored.")]
-        effective = [config[:4] for config in configs if config[:4] not in ignored]
-        return [table(("Config", "Type", "Default", "Description"), rows) for rows in (effective, ignored)]
+        restricted = [config[:4] for config in configs if config[3].startswith("Only ")]
+        effective = [config[:4] for config in configs if config[:4] not in ignored + restricted]
+        return [table(("Config", "Type", "Default", "Description"), rows) for rows in (effective, ignored, restricted)]
 
     broker_id = struct.unpack_from(">ii", kafka_request(address, 3, 1, struct.pack(">i", 0)))[1]
     topic = tables(describe_configs(address, 2, "reference"))
@@ -213,12 +219,66 @@ Set a topic config with `esker topic create --config KEY=VALUE`, `esker topic al
 Set these as [dynamic broker configs](../topics.md#cluster-wide-defaults) for all brokers.
 
 {broker[0]}
+## Topic configs that cannot be changed
+
+Esker does not implement these configs. It accepts the values that turn them off, and rejects all others.
+
+{topic[2]}
 ## Topic configs that are accepted but ignored
 
 {topic[1]}
 ## Broker configs that are accepted but ignored
 
 {broker[1]}"""
+
+
+def group_configs(address: tuple[str, int]) -> str:
+    def values(name: str, kind: str) -> str:
+        """The gateway names the range of a number when it rejects a value. IncrementalAlterConfigs v0, validation only."""
+        if kind != "int":
+            return kind
+        body = struct.pack(f">ibh1sih{len(name)}sbh2s?", 1, 32, 1, b"g", 1, len(name), name.encode(), 0, 2, b"-1", True)
+        bounds = re.search(rb"from (\d+ to \d+)", kafka_request(address, 44, 0, body))
+        assert bounds, name
+        return bounds[1].decode()
+
+    consumer, share, ignored = [], [], []
+    for (name, kind, default, about, _), native in zip(*(describe_configs(address, 32, each) for each in ("g", "native")), strict=True):
+        row = (name, values(name.strip("`"), kind), default)
+        if about.startswith("Ignored."):
+            ignored.append((*row, about))
+        elif name.startswith("`consumer."):
+            consumer.append((*row, about))
+        else:
+            share.append((*row, SUBSCRIPTION_DEFAULTS.get(name.strip("`"), native[2]), about))
+    return f"""# Group config reference
+
+{NOTICE}
+
+Group configs belong to a group id, and can be set before the group exists. A change requires the AlterConfigs
+permission on the group, and applies to running members. Times are in milliseconds.
+
+```text
+kafka-configs.sh --bootstrap-server localhost:9092 --group billing --alter --add-config consumer.session.timeout.ms=60000
+esker subscription alter orders/mailer --config share.delivery.count.limit=5
+```
+
+A heartbeat interval must be shorter than its session timeout. The `streams.*` configs are rejected.
+
+## Consumer groups
+
+These apply to [members](../consumer-groups.md) with `group.protocol=consumer`. Classic members set their own timeouts.
+The defaults are the keys `gateway.groups.consumer-heartbeat-interval` and `gateway.groups.consumer-session-timeout`.
+
+{table(("Config", "Values", "Default", "Description"), consumer)}
+## Share groups and subscriptions
+
+The name of a [subscription](../queues.md) is its group id.
+
+{table(("Config", "Values", "Share group default", "Subscription default", "Description"), share)}
+## Group configs that are accepted but ignored
+
+{table(("Config", "Values", "Default", "Description"), ignored)}"""
 
 
 def metrics(url: str) -> str:
@@ -298,6 +358,8 @@ def main() -> None:
             esker.run("consume", "reference", "--group=reference", "--from=earliest", "--max=1")
             kafka_request(kafka, 1000, 0, b"")
             pages |= {"topic-configs.md": topic_configs(kafka), "metrics.md": metrics(url)}
+            esker.run("subscription", "create", "reference/native")
+            pages["group-configs.md"] = group_configs(kafka)
     files = {REFERENCE / name: text for name, text in pages.items()} | {ROOT / "gateway/PROTOCOL.md": protocol()}
     stale = {path: text for path, text in files.items() if not path.exists() or path.read_text() != text}
     for path, text in stale.items():
