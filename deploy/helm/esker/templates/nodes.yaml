@@ -17,9 +17,9 @@
 {{- fail (printf "%s.disk.size is %s, but StatefulSet %s has %s and Kubernetes cannot change it in place: resize its PersistentVolumeClaims, run `kubectl -n %s delete statefulset %s --cascade=orphan` (the pods keep running), then upgrade again" $role $values.disk.size $name $size $.Release.Namespace $name) }}
 {{- end }}
 {{- end }}
-{{- /* Kubernetes stops all removed pods at once. Only the loss of one spare bookie is harmless. */}}
+{{- /* Kubernetes stops all removed pods at once. The cluster tolerates the loss of one bookie. */}}
 {{- $removed := untilStep (int $values.replicas) (int $live.replicas) 1 }}
-{{- if or (eq $role "metadata") (and (eq $role "bookie") (or (gt (len $removed) 1) (lt (int $values.replicas) 3))) }}
+{{- if or (eq $role "metadata") (and (eq $role "bookie") (gt (len $removed) 1)) }}
 {{- range $removed }}
 {{- $pod := printf "%s-%d" $name . }}
 {{- if not (has $pod ($.Values.decommissioned | default list)) }}
