@@ -98,17 +98,23 @@ def share_group(scene: Scene) -> str:
     finished, pending = ([f"{name}-{number:03}" for number in range(count)] for name, count in (("finished", 10), ("pending", 100)))
     old.create(topic, PARTITIONS, replicas=1)
     old.alter(group, {"share.auto.offset.reset": "earliest"}, ResourceType.GROUP)
-    write(old, topic, finished)
-    expect("Kafka delivers other jobs", work(old, len(finished)), finished)
+    # The start offset that Kafka stores can lag behind the last acknowledgement.
+    for jobs in (finished[:6], finished[6:]):
+        write(old, topic, jobs)
+        expect("Kafka delivers other jobs", work(old, len(jobs)), jobs)
     write(old, topic, pending)
+    described = scene.tool(old, "consumer.group.ShareGroupCommand", "--describe", "--group", group).splitlines()
+    starts = {int(cells[2]): int(cells[3]) for cells in map(str.split, described) if cells[:1] == [group]}
+    wanted = sorted(record[4].decode() for (_, index), each in old.read({topic: PARTITIONS}).items() for record in each[starts[index]:])
+    expect("Kafka's start offsets are not among the finished jobs", set(pending) <= set(wanted) < {*finished, *pending}, True)
     scene.configure("pending")
     scene.run()
     scene.catch_up(topic)
     expect("promote does not name the share group", f"share group {group}" in scene.refusal("promote", topic), True)
     scene.mirror("move-group", group)
     scene.mirror("promote", topic)
-    expect("Esker delivers other jobs", work(new, len(pending)), pending)
-    return f"a share group gets its {len(pending)} pending jobs, and none that it had finished"
+    expect("Esker delivers other jobs", work(new, len(wanted)), wanted)
+    return f"a share group continues at Kafka's start offsets {starts}, and gets its {len(pending)} pending jobs"
 
 
 def running(process: subprocess.Popen[bytes]) -> None:
