@@ -96,7 +96,7 @@ impl State {
 
     /// What a bookie still has to do before it can be taken away.
     pub fn duty(&self, bookie: BookieId) -> Duty {
-        let mut duty = Duty::default();
+        let (mut duty, zones) = (Duty::default(), self.zones());
         let takers: Vec<Member> = self.takers().filter(|taker| taker.id != bookie).map(BookieRecord::member).collect();
         for partition in self.partitions() {
             let wanted = self.copies_wanted(partition);
@@ -127,7 +127,12 @@ impl State {
             let open = partition.open.as_ref().filter(|open| open.members.iter().any(|m| m.bookie == bookie));
             let needs = |quorum: Quorum| quorum.coverage().max(usize::from(quorum.ack));
             if let Some(open) = open.filter(|open| others(&open.members) < needs(open.quorum)) {
-                duty.needed += 1;
+                let is_running = open.members.iter().all(|member| self.live_member(*member).is_some());
+                match is_running && zones.blocks_drain(open.quorum, &open.members) {
+                    // Its leader closes it.
+                    true => duty.moving += 1,
+                    false => duty.needed += 1,
+                }
                 duty.example.get_or_insert(SegmentId { partition: partition.id, n: open.n });
             }
         }

@@ -18,6 +18,7 @@ pub struct Zones {
     of: BTreeMap<BookieId, String>,
     /// Bookies that stay in the cluster, whether they are running or not.
     staying: BTreeSet<BookieId>,
+    leaving: BTreeSet<BookieId>,
     /// Distinct zones of `staying`.
     count: usize,
 }
@@ -32,6 +33,7 @@ impl Zones {
                 names.extend(stays.then_some(zone));
             }
             zones.staying.extend(stays.then_some(id));
+            zones.leaving.extend((!stays).then_some(id));
         }
         Self { count: names.len(), ..zones }
     }
@@ -53,6 +55,15 @@ impl Zones {
     /// One zone holds an ack quorum of these members, although the limit applies.
     pub fn is_misplaced(&self, quorum: Quorum, members: &[Member]) -> bool {
         self.capacity(quorum, members.iter().map(|member| member.bookie)) < members.len()
+    }
+
+    /// An open segment could not be written or recovered without its members that are leaving, and enough bookies stay for
+    /// its successor.
+    pub fn blocks_drain(&self, quorum: Quorum, members: &[Member]) -> bool {
+        let ack = usize::from(quorum.ack);
+        let staying = members.iter().filter(|member| !self.leaving.contains(&member.bookie)).count();
+        staying < quorum.coverage().max(ack).min(members.len())
+            && self.capacity(quorum, self.staying.iter().copied()) >= ack
     }
 
     /// How many of these bookies can be members of one segment.
@@ -122,6 +133,14 @@ mod tests {
         assert_eq!(three.sole_zone(Q32, &members(&[2])), [BookieId(1), BookieId(2)]);
         assert_eq!(three.sole_zone(Q32, &members(&[2, 3])), []);
         assert_eq!([2, 3].map(|ack| three.width(Quorum { write: 4, ack })), [3, 4]);
+    }
+
+    #[test]
+    fn a_segment_blocks_a_drain_if_it_needs_the_bookie_and_can_be_replaced() {
+        let zones = Zones::new((1..=3).map(|id| (BookieId(id), "", id != 1)));
+        let blocks = |ack, ids: &[u64]| zones.blocks_drain(Quorum { write: ids.len() as u8, ack }, &members(ids));
+        assert!(blocks(1, &[1]) && blocks(1, &[1, 2]) && blocks(2, &[1, 2]));
+        assert!(!blocks(1, &[2]) && !blocks(2, &[1, 2, 3]) && !blocks(3, &[1, 2, 3]));
     }
 
     #[test]

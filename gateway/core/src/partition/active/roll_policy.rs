@@ -29,7 +29,7 @@ pub(super) enum Why {
     Size,
     /// It is old, or retention keeps nothing of it.
     Time,
-    /// One zone holds an ack quorum of its members (R41).
+    /// One zone holds an ack quorum of its members (R41), or it blocks the drain of a bookie.
     Misplaced,
     /// The process ends.
     Drain,
@@ -56,7 +56,7 @@ pub(super) struct SegmentFacts<'a> {
     pub is_degraded: bool,
     /// A member gets nothing more of it.
     pub is_lagging: bool,
-    /// One zone holds an ack quorum of its members.
+    /// One zone holds an ack quorum of its members, or it blocks the drain of a bookie.
     pub is_misplaced: bool,
     /// Retention keeps none of its records, or a recovery point waits for them.
     pub is_expired: bool,

@@ -73,6 +73,7 @@ impl<R: Rules> Writing<R> {
         let spec = self.owner.spec();
         self.degraded = spec.quorum.write < common.full_width();
         self.misplaced = common.zones.is_misplaced(spec.quorum, &spec.members) && R::holds(Rule::MisplacedRolls);
+        self.misplaced |= common.zones.blocks_drain(spec.quorum, &spec.members);
     }
 
     /// A record in it is acked. Only then is there anything to close.
