@@ -71,6 +71,45 @@ crate::union! {
     }
 }
 
+impl Change {
+    /// The change that removes this row. None for a removal, and for the cluster's record.
+    pub(crate) fn removal(&self) -> Option<Self> {
+        Some(match self {
+            Self::Topic(row) => Self::TopicGone(TopicKey { id: row.id }),
+            Self::Partition(row) => Self::PartitionGone(PartitionKey { id: row.id }),
+            Self::Segment(row) => Self::SegmentGone(SegmentKey { id: row.segment }),
+            Self::Gateway(row) => Self::GatewayGone(GatewayKey { id: row.id }),
+            Self::Bookie(row) => Self::BookieGone(BookieKey { id: row.id }),
+            Self::Session(row) => Self::SessionGone(SessionKey { id: row.id }),
+            Self::Intent(row) => Self::IntentGone(IntentKey { segment: row.segment, instance: row.member.instance }),
+            Self::Deleted(row) => Self::DeletedGone(DeletedKey { id: row.id }),
+            Self::Group(row) => Self::GroupGone(GroupKey { name: row.name.clone() }),
+            Self::Broker(row) => Self::BrokerGone(BrokerKey { gateway: row.gateway }),
+            Self::User(row) => Self::UserGone(UserKey { name: row.name.clone() }),
+            Self::Credential(row) => {
+                Self::CredentialGone(CredentialKey { user: row.user.clone(), mechanism: row.mechanism })
+            }
+            Self::Acl(row) => Self::AclGone(AclKey { acl: row.clone() }),
+            Self::Quota(row) => Self::QuotaGone(QuotaKey { whom: row.whom.clone() }),
+            Self::Cluster(_)
+            | Self::TopicGone(_)
+            | Self::PartitionGone(_)
+            | Self::SegmentGone(_)
+            | Self::GatewayGone(_)
+            | Self::BookieGone(_)
+            | Self::SessionGone(_)
+            | Self::IntentGone(_)
+            | Self::DeletedGone(_)
+            | Self::GroupGone(_)
+            | Self::BrokerGone(_)
+            | Self::UserGone(_)
+            | Self::CredentialGone(_)
+            | Self::AclGone(_)
+            | Self::QuotaGone(_) => return None,
+        })
+    }
+}
+
 crate::messages! {
     /// All that one applied batch changed.
     pub struct Delta {

@@ -457,6 +457,8 @@ crate::messages! {
         /// `State::rows_hash` before and after.
         2 before: u64 = [fixed64],
         3 after: u64 = [fixed64],
+        /// Only removes the rows of an unfinished restore.
+        4 discard: bool = [bool],
     }
 }
 

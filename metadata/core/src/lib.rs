@@ -43,6 +43,6 @@ pub use query::*;
 pub use records::*;
 pub use repair::{CopiesAnswer, CopiesQuery, CopyJob, CopySource, Duty};
 pub use reply::*;
-pub use restore::{Bump, restore_commands};
+pub use restore::{Bump, discard_command, restore_commands};
 pub use snapshot::{SNAPSHOT_VERSION, SnapshotError, decode_snapshot, encode_snapshot};
 pub use state::{GapInDeltas, State};

@@ -13,6 +13,7 @@ use crate::wire::Wire;
 const JUMP: Offset = 1 << 40;
 /// Encoded rows of one command. Several fit into one raft entry.
 const PIECE_BYTES: usize = 512 << 10;
+const DISCARD_VERSION: u32 = 12;
 
 /// Raises what a backup says above all that may have happened since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,7 +136,14 @@ pub fn restore_commands(state: &State) -> Vec<Command> {
         .map(|rows| {
             let before = copy.rows_hash();
             rows.iter().for_each(|row| copy.put(row));
-            Command::Restore(Restore { rows, before, after: copy.rows_hash() })
+            Command::Restore(Restore { rows, before, after: copy.rows_hash(), discard: false })
         })
         .collect()
+}
+
+/// Empties a quorum that holds a part of an interrupted restore. None if a release that can run `state` lacks the command.
+pub fn discard_command(state: &State) -> Option<Command> {
+    let empty = State::default().rows_hash();
+    let command = Restore { rows: Vec::new(), before: empty, after: empty, discard: true };
+    (state.cluster()?.version >= DISCARD_VERSION).then(|| command.into())
 }

@@ -128,6 +128,8 @@ pub enum Rule {
     FenceNeverWidens,
     /// M9: a cut-over closes one cluster to producers before it opens the other.
     CutOverClosesFirst,
+    /// R93: a commit with an older member epoch is accepted only for partitions that the member has held ever since.
+    OlderEpochKeptPartition,
     /// R65: a cut starts only when no commit is waiting for its markers.
     CutWaitsForMarkers,
     /// R65: a cut is discarded if a commit was decided while it was taken.

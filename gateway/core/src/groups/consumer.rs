@@ -26,7 +26,7 @@ mod topics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use esker_types::{ErrorCode, Time, TopicId};
+use esker_types::{AllRules, ErrorCode, Time, TopicId};
 
 pub use self::assignor::{ASSIGNORS, AssignMember, range, uniform};
 pub use self::classic::by_id;
@@ -137,7 +137,9 @@ impl Consumer {
         }
         // A commit can overlap the heartbeat that raises the epoch. That is safe if no other member had the partitions since.
         let is_kept = |at: &CommitOffset| {
-            topics.topic(&at.topic).is_some_and(|(id, _)| member.has_held_since(r.generation, id, at.partition))
+            topics
+                .topic(&at.topic)
+                .is_some_and(|(id, _)| member.has_held_since::<AllRules>(r.generation, id, at.partition))
         };
         if r.generation < member.epoch && r.offsets.iter().all(is_kept) {
             return Ok(());

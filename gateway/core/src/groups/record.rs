@@ -267,7 +267,7 @@ pub struct MemberValue {
     /// It speaks the classic protocol. Written from `cluster.version` 3 on.
     #[prost(message, optional, tag = "15")]
     pub classic: Option<ClassicSideValue>,
-    /// Written from `cluster.version` 11 on.
+    /// Written from `cluster.version` 12 on.
     #[prost(message, repeated, tag = "16")]
     pub assignment_epochs: Vec<AssignmentEpochValue>,
 }

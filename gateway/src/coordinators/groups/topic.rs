@@ -21,7 +21,7 @@ pub const TOPIC: InternalTopic =
 
 /// From this `cluster.version` on every gateway reads groups whose members speak both protocols.
 const MIXED_GROUPS_VERSION: u32 = 3;
-const ASSIGNMENT_EPOCHS_VERSION: u32 = 11;
+const ASSIGNMENT_EPOCHS_VERSION: u32 = 12;
 /// How long an answer waits for metadata, which may have no leader at the moment.
 const CATCH_UP: Duration = Duration::from_secs(1);
 

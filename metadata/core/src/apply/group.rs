@@ -26,7 +26,7 @@ impl Tx<'_> {
             self.since(QUEUES_VERSION, &format!("{} needs", setting.name))?;
         }
         if let Some(setting) = c.settings.iter().find(|setting| queues::CONSUMER_IGNORED.contains(&&*setting.name)) {
-            self.since(crate::deletion::DELETION_VERSION, &format!("{} needs", setting.name))?;
+            self.since(super::KAFKA_4_4_CONFIGS_VERSION, &format!("{} needs", setting.name))?;
         }
         let old = self.state.group(&c.name).map_or(GroupSettings::NONE, |group| group.settings.clone());
         let settings = old.with(&c.settings)?;

@@ -44,7 +44,9 @@ pub const PARTITIONS_PER_TOPIC_MAX: u32 = 100_000;
 /// Kafka's bound on the length of a topic name; node names keep to it too.
 pub const TOPIC_NAME_MAX: usize = 249;
 /// Newest `cluster.version` that this build can write.
-pub const VERSION_MAX: u32 = 11;
+pub const VERSION_MAX: u32 = 12;
+/// From this `cluster.version` on, the topic and group configs of Kafka 4.4 are stored.
+const KAFKA_4_4_CONFIGS_VERSION: u32 = 12;
 /// From this `cluster.version` on nodes can be forgotten, segments get more copies than they had members, and it is noted when a
 /// node fell silent.
 pub(crate) const NODES_VERSION: u32 = 3;
@@ -201,8 +203,8 @@ impl Tx<'_> {
         if settings.iter().any(|setting| setting.name == RECORDS_UNDELETE_MS) {
             self.since(crate::deletion::DELETION_VERSION, &format!("{RECORDS_UNDELETE_MS} needs"))?;
         }
-        if let Some(setting) = settings.iter().find(|setting| settings::kept::needs_version_11(setting)) {
-            self.since(crate::deletion::DELETION_VERSION, &format!("{} needs", setting.name))?;
+        if let Some(setting) = settings.iter().find(|setting| settings::kept::needs_version_12(setting)) {
+            self.since(KAFKA_4_4_CONFIGS_VERSION, &format!("{} needs", setting.name))?;
         }
         let new = settings.iter().find(|setting| is_new(&setting.name));
         new.map_or(Ok(()), |setting| self.since(settings::KEPT_SINCE, &format!("{} needs", setting.name)))

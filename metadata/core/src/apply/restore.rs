@@ -15,6 +15,12 @@ impl Tx<'_> {
         if self.state.cluster().is_some() {
             return Err(Reject::precondition("this metadata quorum has a cluster already: restore into an empty one"));
         }
+        let removes = |row: &Change| !matches!(row, Change::Cluster(_)) && row.removal().is_none();
+        if c.discard {
+            let removals: Vec<Change> = self.state.rows().filter_map(|row| row.removal()).collect();
+            removals.into_iter().for_each(|removal| self.put(removal));
+            return Ok(Reply::DONE);
+        }
         if self.state.rows_hash() != c.before {
             return Err(Reject::precondition(
                 "this metadata quorum holds a part of another restore: empty its data directories and begin again",
@@ -25,39 +31,5 @@ impl Tx<'_> {
         }
         c.rows.iter().for_each(|row| self.put(row.clone()));
         Ok(Reply::DONE)
-    }
-}
-
-fn removes(change: &Change) -> bool {
-    match change {
-        Change::Cluster(_)
-        | Change::Topic(_)
-        | Change::Partition(_)
-        | Change::Segment(_)
-        | Change::Gateway(_)
-        | Change::Bookie(_)
-        | Change::Session(_)
-        | Change::Intent(_)
-        | Change::Group(_)
-        | Change::Broker(_)
-        | Change::User(_)
-        | Change::Credential(_)
-        | Change::Acl(_)
-        | Change::Quota(_)
-        | Change::Deleted(_) => false,
-        Change::TopicGone(_)
-        | Change::PartitionGone(_)
-        | Change::DeletedGone(_)
-        | Change::SegmentGone(_)
-        | Change::GatewayGone(_)
-        | Change::BookieGone(_)
-        | Change::SessionGone(_)
-        | Change::GroupGone(_)
-        | Change::BrokerGone(_)
-        | Change::UserGone(_)
-        | Change::CredentialGone(_)
-        | Change::AclGone(_)
-        | Change::QuotaGone(_)
-        | Change::IntentGone(_) => true,
     }
 }

@@ -22,7 +22,7 @@ pub const LOCK_DURATION: &str = "share.record.lock.duration.ms";
 pub const RENEW_ENABLE: &str = "share.renew.acknowledge.enable";
 pub const SHARE_SESSION_TIMEOUT: &str = "share.session.timeout.ms";
 
-/// Stored like their `share.*` counterparts, from `cluster.version` 11 on.
+/// Stored like their `share.*` counterparts, from `cluster.version` 12 on.
 pub(crate) const CONSUMER_IGNORED: [&str; 2] = ["consumer.assignment.interval.ms", "consumer.assignor.offload.enable"];
 
 const FILTER_BYTES_MAX: usize = 4_096;

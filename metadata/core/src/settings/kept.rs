@@ -84,8 +84,8 @@ pub(super) fn find(name: &str) -> Option<&'static Kept> {
     KEPT.iter().find(|kept| kept.name == name)
 }
 
-/// Whether nodes reject this change if they do not support `cluster.version` 11.
-pub(crate) fn needs_version_11(change: &Setting) -> bool {
+/// Whether nodes reject this change if they do not support `cluster.version` 12.
+pub(crate) fn needs_version_12(change: &Setting) -> bool {
     match change.name.as_str() {
         DECOMPRESSED | COPY_LAG_BYTES | COPY_LAG_MS => true,
         TIMESTAMP_BEFORE => change.value.as_deref().is_some_and(|value| !is_for_ever(value.trim())),

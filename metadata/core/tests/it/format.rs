@@ -62,7 +62,10 @@ fn every_command_round_trips() {
         AlterBroker { gateway: GatewayId(1), settings: vec![setting("num.io.threads", "2")], validate_only: true }
             .into(),
     );
-    all.push(Restore { rows: vec![Change::TopicGone(TopicKey { id: topic_id(1) })], before: 1, after: 2 }.into());
+    all.push(
+        Restore { rows: vec![Change::TopicGone(TopicKey { id: topic_id(1) })], before: 1, after: 2, discard: false }
+            .into(),
+    );
     let batch = CommandBatch::new(1_700_000_000_000, all);
     assert_eq!(CommandBatch::decode(&batch.encode()), Ok(batch.clone()));
     let newer = CommandBatch { version: COMMAND_VERSION + 1, ..batch.clone() };

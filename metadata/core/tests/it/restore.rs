@@ -150,3 +150,17 @@ fn a_cluster_that_lives_and_a_part_of_another_restore_are_refused() {
     let refused = state.apply::<AllRules>(2, &commands[..1]).results.remove(0).expect_err("another restore");
     assert!(refused.reason.contains("another restore"), "{}", refused.reason);
 }
+
+#[test]
+fn a_restore_starts_again_after_any_piece_but_never_discards_a_cluster() {
+    let whole = large();
+    let (pieces, discard) = (restore_commands(&whole), [discard_command(&whole).expect("a new cluster")]);
+    for done in 0..pieces.len() {
+        let mut state = State::default();
+        for commands in [&pieces[..done], &discard, &pieces] {
+            assert!(state.apply::<AllRules>(5, commands).results.iter().all(Result::is_ok), "after {done} pieces");
+        }
+        assert!(state.apply::<AllRules>(5, &discard).results[0].is_err());
+        assert_eq!(state.rows_hash(), whole.rows_hash());
+    }
+}

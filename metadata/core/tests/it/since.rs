@@ -86,9 +86,9 @@ fn what_kafkas_tools_send_along_is_taken_from_version_3_on() {
 }
 
 #[test]
-fn newer_topic_configs_of_kafka_require_version_11() {
+fn newer_topic_configs_of_kafka_require_version_12() {
     let mut w = World::new(3, 1, 1);
-    let old = ClusterRecord { version: 10, ..ClusterRecord::clone(w.state.cluster().expect("born")) };
+    let old = ClusterRecord { version: 11, ..ClusterRecord::clone(w.state.cluster().expect("born")) };
     let rows = w.state.rows().filter(|row| !matches!(row, Change::Cluster(_))).chain([Change::Cluster(old.into())]);
     w.state = State::from_rows(w.state.revision(), w.state.wall(), rows);
     w.ok(alter(vec![setting("message.timestamp.before.max.ms", "9223372036854775807")]));
@@ -101,7 +101,7 @@ fn newer_topic_configs_of_kafka_require_version_11() {
     for change in &new {
         assert_eq!(w.refused(alter(vec![change.clone()])), ErrorCode::NewerVersion, "{change:?}");
     }
-    w.ok(FinalizeVersion { version: 11 });
+    w.ok(FinalizeVersion { version: 12 });
     w.ok(alter(new.into()));
 }
 

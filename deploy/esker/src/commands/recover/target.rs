@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use esker_metadata::Server;
 use esker_metadata_client::admin::{AdminAsk, AdminReply, Identify, InitCluster, ListMembers, QUORUM_SIZES};
 use esker_metadata_client::{MetadataStore, ProposeError};
-use esker_metadata_core::{Answer, ClusterQuery, Query, State, restore_commands};
+use esker_metadata_core::{Answer, ClusterQuery, Query, State, discard_command, restore_commands};
 use esker_net::{Hub, Identity, NetConfig, Network, Pool};
 use esker_types::{ClusterId, Role};
 use prometheus_client::registry::Registry;
@@ -190,7 +190,7 @@ async fn put(network: &Network, voters: &[String], state: &State) -> Result<()> 
     };
     let store = roles::metadata_store(network, voters)?;
     let expected = state.cluster().map(|cluster| (cluster.id, cluster.incarnation));
-    for command in restore_commands(state) {
+    for command in discard_command(state).into_iter().chain(restore_commands(state)) {
         let deadline = Instant::now() + PATIENCE;
         loop {
             match store.propose(vec![command.clone()]).await {
@@ -203,7 +203,7 @@ async fn put(network: &Network, voters: &[String], state: &State) -> Result<()> 
                 // The same again is harmless.
                 Err(ProposeError::NotApplied(reason) | ProposeError::Unknown(reason)) => {
                     if Instant::now() > deadline {
-                        bail!("{reason}; empty the data directories of the metadata nodes and run this again");
+                        bail!("{reason}; check the metadata nodes, and run this again");
                     }
                     tokio::time::sleep(PAUSE).await;
                 }

@@ -1,6 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use esker_types::rules::{Rule, Rules};
 use esker_types::{ErrorCode, Time, TopicId};
 
 use super::super::api::{Identity, Partitions, Subscriber};
@@ -88,9 +89,10 @@ impl Member {
         }
     }
 
-    /// Whether the member had the partition in `epoch`, and has had it ever since.
-    pub fn has_held_since(&self, epoch: i32, topic: TopicId, partition: i32) -> bool {
+    /// Whether the member had the partition in `epoch`, and has had it ever since (R93).
+    pub fn has_held_since<R: Rules>(&self, epoch: i32, topic: TopicId, partition: i32) -> bool {
         let has = |assignment: &Assignment| assignment.get(&topic).is_some_and(|held| held.contains(&partition));
+        let epoch = if R::holds(Rule::OlderEpochKeptPartition) { epoch } else { self.epoch };
         (has(&self.assigned) || has(&self.revoking))
             && self.assignment_epochs.range(..=epoch).any(|(_, held)| has(held))
     }

@@ -1,10 +1,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use esker_types::ErrorCode;
+use esker_types::rules::Rule;
+use esker_types::testing::{OneBroken, without};
+use esker_types::{AllRules, ErrorCode, TopicId};
 
 use super::world::{World, beat, commit, fetch, fetched, instance, join, member, topic_id};
-use crate::groups::consumer::{AssignMember, Assignment, range, uniform};
+use crate::groups::consumer::{AssignMember, Assignment, Member, range, uniform};
 use crate::groups::{
     ConsumerHeartbeat, ConsumerHeartbeated, Fetch, Identity, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, Leave, Partitions,
     Request, Response, Times,
@@ -186,6 +188,17 @@ fn an_older_epoch_commits_only_partitions_that_the_member_has_kept() {
         assert_eq!((again.epoch, again.assignment), (3, Some(parts(&[0, 1, 2, 3, 4, 5]))));
         assert_eq!([(1, 0), (1, 5), (2, 5), (3, 5)].map(|(e, p)| error(&mut world, e, p)), [kept, stale, stale, None]);
     }
+}
+
+#[test]
+fn a_partition_that_returns_to_a_member_loses_its_old_epoch() {
+    let (mut member, topic) = (Member::new("a".to_owned()), TopicId([1; 16]));
+    for (epoch, partitions) in [(1, vec![0, 1]), (2, vec![0]), (3, vec![0, 1])] {
+        (member.epoch, member.assigned) = (epoch, [(topic, partitions.into_iter().collect())].into());
+        member.update_assignment_epochs();
+    }
+    assert_eq!([0, 1].map(|partition| member.has_held_since::<AllRules>(1, topic, partition)), [true, false]);
+    assert!(without(Rule::OlderEpochKeptPartition, || member.has_held_since::<OneBroken>(1, topic, 1)));
 }
 
 #[test]
