@@ -49,7 +49,7 @@ NEEDS = {
                       ["topic:trip-* read", "topic:trip-* alter", "group:trip-* describe", "group:esker-mirror-* read"]),
     "adopt": (["topic READ"], ["topic:trip-* read", "topic:trip-* alter"]),
 }
-STEPS = {"promote": 5, "promote --cancel": 2, "failover --yes": 1, "back": 2, "back --finish": 4, "adopt": 1}
+STEPS = {"promote": 5, "promote --cancel": 2, "failover --yes": 1, "back": 3, "back --finish": 4, "adopt": 1}
 FENCE_STEP = 3
 
 
@@ -257,9 +257,7 @@ class Trip:
         made, announced = (re.findall(r"^  w\w+ (.*)", re.sub(r"\d+ offsets?", "offsets", text), re.M) for text in (printed, planned))
         expect("the dry run prints other changes", announced[:len(made)], made)
         self.kills += 1
-        # Without --finish, `back` needs both clusters writable.
-        if command != "back":
-            self.expect_one_writable()
+        self.expect_one_writable()
 
     def there(self, step: int) -> None:
         wait_for("Kafka accepts no record", self.old.is_accepted, bool)
@@ -296,6 +294,8 @@ class Trip:
         with self.old.turn:
             if step == 2:
                 self.undo_back()
+            if step == 3:
+                self.kill_after("back", 1)
             if step > STEPS["back --finish"]:
                 self.follow_back()
             self.kill_after("back --finish", step)
@@ -327,9 +327,10 @@ class Trip:
             wait_for("`back` does not copy", lambda: self.scene.old.offsets(ORDERS)[1], lambda found: found > end, pause_max=1)
             return process
 
-        self.kill_after("back", 1)
+        self.kill_after("back", 2)
         start().kill()
         self.kills += 1
+        self.expect_one_writable()
         process = start()
         expect("status does not show `back`", "`back` is copying" in self.scene.mirror("status"), True)
         self.run("back --finish")

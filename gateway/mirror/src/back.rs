@@ -19,11 +19,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::continuity::DIVERGED_EARLIER;
 use crate::error::{Error, Result, lacks};
+use crate::fence;
 use crate::membership::Membership;
 use crate::mirror::{Mirror, Progress, Topic, at_source, count, describe, on_target};
 use crate::plan::Plan;
 use crate::retry::Retry;
-use crate::source::Bound;
+use crate::source::{Acl, Bound};
 use crate::verify::{Cursor, Pair};
 use partition::Returner;
 
@@ -103,7 +104,12 @@ impl Mirror {
             return Ok(plan);
         }
         self.check_target_read(&self.back_group(), topics.iter().map(Topic::name).collect()).await?;
-        plan.add_fence(Step::LiftFence, self.fence_of(&topics).await?);
+        let mut lifted = self.fence_of(&topics).await?;
+        if !finish {
+            plan.add_fence(Step::FenceOthers, self.plan_denials(&topics, &lifted, progress).await?);
+            lifted.retain(|acl| !fence::is_individual(acl));
+        }
+        plan.add_fence(Step::LiftFence, lifted);
         self.check_source_topics(&topics, progress).await?;
         self.check_returnable(&topics).await?;
         let ends = self.ends(&topics).await?;
@@ -122,10 +128,25 @@ impl Mirror {
         } else {
             plan.add(Step::ReturnRecords, ["keep copying until it is stopped, or until `back --finish`".to_owned()]);
         }
-        progress(
-            "note: without the fence the source accepts producers; start none there until `back --finish` has ended",
-        );
+        progress("note: start no producer at the source until `back --finish` has ended");
         Ok(plan)
+    }
+
+    /// The ACLs that keep other producers out of the topics that have one of the `installed` ACLs (M9).
+    async fn plan_denials(&self, topics: &[Topic], installed: &[Acl], progress: Progress<'_>) -> Result<Vec<Acl>> {
+        let (all, mut denials) = (self.source_acls().await?.unwrap_or_default(), Vec::new());
+        for name in topics.iter().map(|topic| &topic.at_source) {
+            match self.config.source_principal.as_ref().and_then(|mirror| fence::deny_others(&all, name, mirror)) {
+                Some(found) if found.is_empty() || installed.iter().any(|acl| acl.name == *name) => {
+                    denials.extend(found)
+                }
+                _ => progress(&format!(
+                    "warning: both clusters will accept producers of {name}: it was promoted without a fence, or the \
+                     source's ACLs do not name each writer and the mirror; to avoid that, use only `back --finish`"
+                )),
+            }
+        }
+        Ok(denials)
     }
 
     /// Each offset without a committed record needs a marker at the source. `topics` is not empty.

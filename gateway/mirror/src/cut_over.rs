@@ -54,6 +54,7 @@ impl Mirror {
                 Ok(())
             }
             Step::Fence => Retry::run(&self.source, || self.source.create_acls(&plan.fence)).await,
+            Step::FenceOthers => Retry::run(&self.source, || self.source.create_acls(&plan.denials)).await,
             Step::Drain => self.drain(plan, progress).await,
             Step::LiftFence => {
                 Retry::run(&self.source, || self.source.delete_acls(&plan.fence)).await?;

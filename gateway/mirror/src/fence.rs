@@ -19,6 +19,8 @@ pub const UNBOUND: &str = "the fence does not stop superusers, or identities tha
 const EVERYONE: &str = "User:*";
 const FENCED_MARKER: &str = "User:esker-mirror-fenced";
 const OPENED_MARKER: &str = "User:esker-mirror-opened";
+/// Followed by the principal that is denied.
+const DENIED_MARKER: &str = "User:esker-mirror-denied-";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
 fn on(topic: &str, permission: i8, principal: &str, operation: i8) -> Acl {
@@ -30,6 +32,29 @@ fn denial(topic: &str) -> [Acl; 2] {
     [on(topic, acl::ALLOW, FENCED_MARKER, acl::DESCRIBE), on(topic, acl::DENY, EVERYONE, acl::WRITE)]
 }
 
+fn denial_of(topic: &str, principal: &str) -> [Acl; 2] {
+    let marker = format!("{DENIED_MARKER}{principal}");
+    [on(topic, acl::ALLOW, &marker, acl::DESCRIBE), on(topic, acl::DENY, principal, acl::WRITE)]
+}
+
+/// Whether one of the mirror's ACLs concerns a single principal. These stay while `back` copies.
+pub fn is_individual(acl: &Acl) -> bool {
+    ![EVERYONE, FENCED_MARKER, OPENED_MARKER].contains(&acl.principal.as_str())
+}
+
+/// The ACLs to add so that only `mirror` may write to `topic` without the fence. None: ACLs cannot separate it from the others.
+pub fn deny_others(all: &[Acl], topic: &str, mirror: &str) -> Option<Vec<Acl>> {
+    let allows_write = |acl: &&Acl| acl.permission == acl::ALLOW && [acl::ALL, acl::WRITE].contains(&acl.operation);
+    let grants = all.iter().filter(|acl| acl.covers_topic(topic)).filter(allows_write);
+    let mut writers: BTreeSet<&str> = grants.map(|acl| acl.principal.as_str()).collect();
+    // The mirror can be a member of a group or role.
+    if !writers.remove(mirror) || writers.iter().any(|writer| writer.contains('*') || !writer.starts_with("User:")) {
+        return None;
+    }
+    let denials = writers.into_iter().map(|writer| denial_of(topic, writer));
+    Some(denials.filter(|[_, denial]| !all.contains(denial)).flatten().collect())
+}
+
 /// Keeps a topic open that was open because it had no ACL. The grant comes first, since the marker alone would close it.
 fn opening(topic: &str) -> [Acl; 2] {
     [on(topic, acl::ALLOW, EVERYONE, acl::ALL), on(topic, acl::ALLOW, OPENED_MARKER, acl::DESCRIBE)]
@@ -37,12 +62,12 @@ fn opening(topic: &str) -> [Acl; 2] {
 
 /// The ACLs among `all` that a mirror added, in the order in which to delete them.
 pub fn installed(all: &[Acl]) -> Vec<Acl> {
-    let marked = |marker: &'static str| {
-        all.iter().filter(move |acl| {
-            acl.principal == marker && acl.resource == acl::TOPIC && crate::names::is_topic_name(&acl.name)
-        })
-    };
+    let on_topics = || all.iter().filter(|acl| acl.resource == acl::TOPIC && crate::names::is_topic_name(&acl.name));
+    let marked = |marker: &'static str| on_topics().filter(move |acl| acl.principal == marker);
+    let individual =
+        on_topics().filter_map(|acl| Some(denial_of(&acl.name, acl.principal.strip_prefix(DENIED_MARKER)?)));
     let denials = marked(FENCED_MARKER).flat_map(|marker| denial(&marker.name).into_iter().rev());
+    let denials = denials.chain(individual.flat_map(|pair| pair.into_iter().rev()));
     denials.chain(marked(OPENED_MARKER).flat_map(|marker| opening(&marker.name).into_iter().rev())).collect()
 }
 
@@ -193,6 +218,22 @@ mod tests {
         assert_eq!(may(&[Acl { host: "127.0.0.1".to_owned(), ..grant[0].clone() }], me), None);
         let closed_since = [&opening("t")[..], &[on("t", acl::ALLOW, "User:me", acl::READ)]].concat();
         assert_eq!(may(&closed_since, me), Some(false));
+    }
+
+    #[test]
+    fn other_writers_are_denied_only_if_acls_separate_them_from_the_mirror() {
+        let grant = |principal| on("*", acl::ALLOW, principal, acl::ALL);
+        let mut all =
+            vec![grant("User:me"), grant("User:app"), grant("User:old"), denial_of("t", "User:old")[1].clone()];
+        let added = deny_others(&all, "t", "User:me").expect("named users");
+        assert_eq!(added, denial_of("t", "User:app"));
+        all.extend(added.clone());
+        assert_eq!(deny_others(&all, "t", "User:me"), Some(Vec::new()));
+        assert!(installed(&all).iter().rev().eq(&added) && added.iter().all(is_individual));
+        assert_eq!(deny_others(&all, "t", "User:unlisted"), None);
+        for shared in [EVERYONE, "Group:ops"] {
+            assert_eq!(deny_others(&[grant("User:me"), grant(shared)], "t", "User:me"), None);
+        }
     }
 
     #[test]

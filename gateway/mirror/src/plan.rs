@@ -16,6 +16,8 @@ pub struct Plan {
     pub topics: Vec<Topic>,
     /// The ACLs to add or delete.
     pub fence: Vec<Acl>,
+    /// The ACLs of [`Step::FenceOthers`].
+    pub denials: Vec<Acl>,
     /// The operator has stopped the source's producers.
     pub producers_stopped: bool,
     /// The source's timer topics, each with the topic to which it forwards.
@@ -33,6 +35,7 @@ impl Plan {
             command,
             topics,
             fence: Vec::new(),
+            denials: Vec::new(),
             producers_stopped: false,
             timers: BTreeMap::new(),
             changes: Vec::new(),
@@ -50,12 +53,15 @@ impl Plan {
 
     pub fn add_fence(&mut self, step: Step, fence: Vec<Acl>) {
         let change = match step {
-            Step::Fence => "add an ACL at the source",
+            Step::Fence | Step::FenceOthers => "add an ACL at the source",
             Step::LiftFence => "delete an ACL at the source",
             _ => "delete an ACL on the target",
         };
         self.add(step, fence.iter().map(|acl| format!("{change}: {acl}")));
-        self.fence = fence;
+        match step {
+            Step::FenceOthers => self.denials = fence,
+            _ => self.fence = fence,
+        }
     }
 
     /// Prints the changes of each step just before it yields that step. A dry run prints them all, and yields none.

@@ -23,6 +23,8 @@ pub enum Step {
     Fence,
     /// Copies the last records and group offsets to the target.
     Drain,
+    /// Denies Write at the source to each principal that has it, except the mirror.
+    FenceOthers,
     LiftFence,
     /// Deletes the fence that a promotion in the other direction left on the target.
     LiftTargetFence,
@@ -64,7 +66,7 @@ impl Command {
             // The first step fails if another process has promoted the topics.
             Self::Cancel => &[Enter(Following), LiftFence],
             Self::Failover => &[Enter(Promoted)],
-            Self::Back => &[LiftFence, ReturnRecords],
+            Self::Back => &[Step::FenceOthers, LiftFence, ReturnRecords],
             Self::Finish if R::holds(Rule::CutOverClosesFirst) => {
                 &[Enter(ReadOnly), LiftFence, ReturnRecords, ReturnGroups]
             }
@@ -119,27 +121,29 @@ mod tests {
 
     /// Explores every sequence of planned commands, each interrupted after any step.
     fn both_can_be_writable<R: Rules>() -> bool {
-        let (mut seen, mut next) = (vec![(Following, false)], 0);
+        let (mut seen, mut next) = (vec![(Following, false, false)], 0);
         while let Some(start) = seen.get(next).copied() {
             next += 1;
-            for command in [Promote, Cancel, Finish, Adopt] {
+            for command in [Promote, Cancel, Back, Finish, Adopt] {
                 let Some(outcome) = command.outcome(start.0) else { continue };
-                let (mut state, mut fenced) = start;
+                let (mut state, mut all, mut others) = start;
                 for step in command.steps::<R>() {
                     match step {
                         Step::Enter(entered) => state = *entered,
-                        Step::Fence | Step::LiftFence => fenced = *step == Step::Fence,
+                        Step::Fence => all = true,
+                        Step::FenceOthers => others = true,
+                        Step::LiftFence => (all, others) = (false, others && command == Back),
                         _ => {}
                     }
                     assert_eq!(command.outcome(state), Some(outcome), "{command:?} can be repeated after {step:?}");
-                    if !seen.contains(&(state, fenced)) {
-                        seen.push((state, fenced));
+                    if !seen.contains(&(state, all, others)) {
+                        seen.push((state, all, others));
                     }
                 }
                 assert_eq!(state, outcome);
             }
         }
-        seen.contains(&(Promoted, false))
+        seen.contains(&(Promoted, false, false))
     }
 
     #[test]
