@@ -15,6 +15,7 @@ import applications
 import backfill
 import cases
 import manual
+import old_formats
 import round_trip
 import settings
 import standby
@@ -26,7 +27,7 @@ from source import CLEANS_EVERY_SECOND, LIGHT, NEVER_CLEANS, ONE_NODE, Source
 CHECKS = {case.__name__: case for case in [
     cases.copy, cases.promote, applications.groups, applications.streams, applications.flink, settings.settings, cases.back, cases.share,
     manual.manual, cases.unreplicated, cases.diverge, cases.archive, aged_reads.aged, standby.standby,
-    applications.share_group, round_trip.round_trip, tiered.tiered,
+    old_formats.old_formats, applications.share_group, round_trip.round_trip, tiered.tiered,
 ]}
 MEASUREMENTS = {case.__name__: case for case in [backfill.backfill, backfill.wide]}
 
@@ -72,7 +73,8 @@ def passes(name: str, args: argparse.Namespace, directory: Path, source: Source)
 
 def source_properties(name: str) -> str:
     """Empty if the case does not use Kafka."""
-    special = {"aged": NEVER_CLEANS, "standby": "", "share_group": ONE_NODE, "round_trip": ONE_NODE, "tiered": tiered.TIERED}
+    special = {"aged": NEVER_CLEANS, "standby": "", "tiered": tiered.TIERED}
+    special |= dict.fromkeys(["old_formats", "share_group", "round_trip"], ONE_NODE)
     return special.get(name, CLEANS_EVERY_SECOND)
 
 

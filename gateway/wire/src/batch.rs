@@ -18,6 +18,7 @@ mod dates;
 mod error;
 mod header;
 mod keys;
+pub mod legacy;
 mod patch;
 mod recompress;
 mod records;

@@ -39,11 +39,7 @@ pub struct Decided {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Uncopyable {
-    #[error(
-        "the batch at offset {offset} has message format {format}, and only format 2 can be mirrored: delete the old \
-         records at the source with kafka-delete-records.sh, which requires cleanup.policy=delete, or exclude the topic \
-         and copy it with MirrorMaker 2"
-    )]
+    #[error("the batch at offset {offset} has the unsupported message format {format}: exclude the topic")]
     Format { offset: Offset, format: i8 },
     #[error("the source returned a malformed batch at offset {offset}: {error}")]
     Malformed { offset: Offset, error: BatchError },

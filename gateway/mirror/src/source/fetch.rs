@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use esker_gateway_core::mirror::SourceLog;
 use esker_kafka::{Uuid, fetch};
 use esker_types::Offset;
+use esker_wire::batch::{DecodeLimits, legacy};
 
 use super::Source;
 use super::error::{SourceError, accepted};
@@ -37,7 +39,16 @@ impl Source {
         let response = self.call(&first.address, request(wanted, limits)).await?;
         accepted(response.error_code, None, || format!("Fetch from {}", first.address))?;
         let throttle = Duration::from_millis(response.throttle_time_ms.max(0) as u64);
-        let results = results(wanted, response);
+        let mut results = results(wanted, response);
+        for (result, (route, offset)) in results.iter_mut().zip(wanted) {
+            if let Ok(Some(log)) = result
+                && legacy::is_legacy(&log.records)
+                && let Err(error) = convert(log).await
+            {
+                let reason = format!("cannot convert the old message format of {route} at offset {offset}: {error}");
+                *result = Err(SourceError::Protocol { address: route.address.clone(), reason });
+            }
+        }
         if !throttle.is_zero() {
             tokio::time::sleep(throttle.min(THROTTLE_MAX)).await;
         }
@@ -58,6 +69,25 @@ impl Source {
         let limits = Fetch { wait, bytes_max, partition_bytes_max: bytes_max };
         self.fetch(&[(route, offset)], limits).await?.pop().unwrap_or(Ok(None))
     }
+}
+
+/// Keeps the response, whose reservation in the memory budget stands for both.
+struct Converted {
+    batches: Vec<u8>,
+    _response: Bytes,
+}
+
+impl AsRef<[u8]> for Converted {
+    fn as_ref(&self) -> &[u8] {
+        &self.batches
+    }
+}
+
+async fn convert(log: &mut SourceLog) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let messages = log.records.clone();
+    let batches = tokio::task::spawn_blocking(|| legacy::convert(messages, DecodeLimits::default())).await??;
+    log.records = Bytes::from_owner(Converted { batches, _response: log.records.clone() });
+    Ok(())
 }
 
 fn request(wanted: &[(&Route, Offset)], limits: Fetch) -> fetch::Request {

@@ -125,7 +125,7 @@ impl BatchHeader {
 }
 
 /// Length and checksum of what stands there now.
-fn sealed(mut out: BytesMut) -> Result<Batch, BatchError> {
+pub(super) fn sealed(mut out: BytesMut) -> Result<Batch, BatchError> {
     let length = i32::try_from(out.len() - LENGTH_BASE);
     let length = length.map_err(|_| BatchError::TooLarge { bytes: out.len(), max: i32::MAX as usize })?;
     put(&mut out, AT_LENGTH, &length.to_be_bytes());
@@ -135,7 +135,7 @@ fn sealed(mut out: BytesMut) -> Result<Batch, BatchError> {
     Ok(Batch::trusted(BatchHeader::parse(&out)?, out))
 }
 
-fn put(out: &mut BytesMut, at: usize, value: &[u8]) {
+pub(super) fn put(out: &mut BytesMut, at: usize, value: &[u8]) {
     out[at..at + value.len()].copy_from_slice(value);
 }
 
