@@ -62,8 +62,10 @@ pub(super) struct Aws {
     gives_role: Option<AwsCredentialProvider>,
     /// A role was had: whoever has one does not turn into somebody else when it can't be renewed for once.
     has_role: AtomicBool,
-    /// Keys of the profile, and when they were read.
+    /// Keys of the profile, and when to read them again.
     keys: Mutex<Option<(Instant, Arc<AwsCredential>)>>,
+    /// Concurrent requests share one run of `credential_process`.
+    reading: tokio::sync::Mutex<()>,
 }
 
 /// The tools that write keys into a profile renew them within the hour.
@@ -106,26 +108,27 @@ impl Aws {
             _ => Some(with_service(settings.clone(), env).build()?.credentials().clone()),
         };
         let (has_role, keys) = (AtomicBool::new(false), Mutex::new(None));
-        Ok(Arc::new(Self { profile: Profile::of(env), role, gives_role, has_role, keys }))
+        Ok(Arc::new(Self { profile: Profile::of(env), role, gives_role, has_role, keys, reading: ().into() }))
     }
 
     /// Keys of the profile, or what it gives instead.
     async fn of_profile(&self) -> std::result::Result<Arc<AwsCredential>, Found> {
-        if let Some((read, keys)) = &*self.keys.lock()
-            && read.elapsed() < READ_AGAIN
+        let _turn = self.reading.lock().await;
+        if let Some((until, keys)) = &*self.keys.lock()
+            && Instant::now() < *until
         {
             return Ok(keys.clone());
         }
         let profile = self.profile.clone();
         let read = tokio::task::spawn_blocking(move || profile.read()).await;
-        match read.unwrap_or(Found::Nothing) {
-            Found::Keys { key_id, secret_key, token } => {
-                let keys = Arc::new(AwsCredential { key_id, secret_key, token });
-                *self.keys.lock() = Some((Instant::now(), keys.clone()));
-                Ok(keys)
-            }
-            other => Err(other),
-        }
+        let (keys, reuse) = match read.unwrap_or(Found::Nothing) {
+            Found::Keys { key_id, secret_key, token } => (AwsCredential { key_id, secret_key, token }, READ_AGAIN),
+            Found::Process(line) => super::process::run(&line).await.map_err(Found::Failed)?,
+            other => return Err(other),
+        };
+        let keys = Arc::new(keys);
+        *self.keys.lock() = Some((Instant::now() + reuse, keys.clone()));
+        Ok(keys)
     }
 
     async fn of_role(&self) -> std::result::Result<Arc<AwsCredential>, String> {
@@ -174,6 +177,11 @@ impl Aws {
                 Err(other) => given = other,
             }
         }
+        let failed = |why: &str| format!("the credential_process of profile {name} failed: {why}");
+        // A failed refresh must not change the node's identity.
+        if let (Found::Failed(why), true) = (&given, self.keys.lock().is_some()) {
+            return Err(none(failed(why)));
+        }
         let no_role = match self.of_role().await {
             Ok(keys) => return Ok(keys),
             Err(why) => why,
@@ -188,9 +196,10 @@ impl Aws {
         }
         Err(none(match given {
             Found::Otherwise(way) => format!(
-                "profile {name} {way}, which only the AWS tools can: have them set its keys by `eval \"$(aws configure \
-                 export-credentials --profile {name} --format env)\"`; {no_role}"
+                "profile {name} {way}, which requires the AWS CLI: use a second profile with `credential_process = aws \
+                 configure export-credentials --profile {name}`; {no_role}"
             ),
+            Found::Failed(why) => format!("{}; {no_role}", failed(&why)),
             _ if *named => {
                 let [keys, settings] = files.each_ref().map(|file| file.display());
                 format!("AWS_PROFILE is {name}, of which neither {keys} nor {settings} has keys; {no_role}")
@@ -216,7 +225,7 @@ impl CredentialProvider for Aws {
 pub(super) fn profile_setting(key: &str, env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
     let profile = Profile::of(env);
     let used = profile.named && env("AWS_ACCESS_KEY_ID").is_none();
-    if used && matches!(profile.read(), Found::Keys { .. }) { profile.setting(key) } else { None }
+    if used && matches!(profile.read(), Found::Keys { .. } | Found::Process(_)) { profile.setting(key) } else { None }
 }
 
 /// The library requires a token file. The AWS CLI also takes the token from a variable, or sends none.

@@ -16,6 +16,7 @@ mod list;
 mod location;
 mod metrics;
 mod open;
+mod process;
 mod profile;
 mod read;
 mod refresh;

@@ -20,6 +20,10 @@ pub(super) enum Found {
         secret_key: String,
         token: Option<String>,
     },
+    /// The command line of `credential_process`.
+    Process(String),
+    /// Why that command returned no keys.
+    Failed(String),
     /// It is there, and gets its keys in this way, which only the AWS tools know.
     Otherwise(&'static str),
     Nothing,
@@ -66,11 +70,13 @@ impl Settings {
         {
             return Found::Keys { key_id, secret_key, token: self.value("aws_session_token") };
         }
+        if let (Some(line), None) = (self.value("credential_process"), self.value("role_arn")) {
+            return Found::Process(line);
+        }
         let ways = [
             ("sso_session", "signs in with SSO"),
             ("sso_start_url", "signs in with SSO"),
             ("login_session", "signs in with `aws login`"),
-            ("credential_process", "uses credential_process"),
             ("role_arn", "assumes a role"),
         ];
         match ways.iter().find(|(key, _)| self.value(key).is_some()) {
@@ -88,9 +94,11 @@ fn section(text: &str, name: &str) -> Vec<(String, String)> {
             let title = title.trim();
             inside = title.strip_prefix("profile ").map_or(title, str::trim) == name;
         } else if let (true, Some((key, value))) = (inside, line.split_once('=')) {
-            let value = value.split([' ', '\t']).find(|word| !word.is_empty()).unwrap_or_default();
+            let key = key.trim().to_ascii_lowercase();
+            let first = value.split([' ', '\t']).find(|word| !word.is_empty()).unwrap_or_default();
+            let value = if key == "credential_process" { value.trim() } else { first };
             if !value.is_empty() {
-                settings.push((key.trim().to_ascii_lowercase(), value.to_owned()));
+                settings.push((key, value.to_owned()));
             }
         }
     }

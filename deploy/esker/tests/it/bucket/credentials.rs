@@ -86,6 +86,21 @@ async fn keys_of_profiles_are_used_and_other_profiles_say_what_helps() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_credential_process_supplies_keys_or_its_failure_is_named() {
+    let (world, profile) = (World::new().await, [("AWS_PROFILE", "p")]);
+    let runs = |line: &str| world.write(".aws/config", &format!("[profile p]\ncredential_process = {line}\n"));
+    let keys = KEYS.replace('{', r#"{"Version":1,"#);
+    runs(&format!("/bin/cat \"{}\"", world.write("my keys", &keys)));
+    world.works(&profile).await;
+    world.write("my keys", &keys.replace("2099", "2001"));
+    world.fails(&profile, &["credential_process of profile p", "expired"]).await;
+    for (line, cause) in [("/bin/false", "exit status: 1"), ("/bin/echo text", "not JSON"), ("/absent", "cannot run")] {
+        runs(line);
+        world.fails(&profile, &[cause]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn roles_are_used_and_a_missing_one_is_no_missing_object() {
     let world = World::new().await;
     let service = Stub::start("none").await.expect("a port");
