@@ -17,9 +17,10 @@
 {{- fail (printf "%s.disk.size is %s, but StatefulSet %s has %s and Kubernetes cannot change it in place: resize its PersistentVolumeClaims, run `kubectl -n %s delete statefulset %s --cascade=orphan` (the pods keep running), then upgrade again" $role $values.disk.size $name $size $.Release.Namespace $name) }}
 {{- end }}
 {{- end }}
-{{- /* Kubernetes stops all removed pods at once. The cluster tolerates the loss of one bookie. */}}
+{{- /* Kubernetes stops all removed pods at once. The cluster tolerates the loss of one bookie, but an earlier removal leaves its claim. */}}
 {{- $removed := untilStep (int $values.replicas) (int $live.replicas) 1 }}
-{{- if or (eq $role "metadata") (and (eq $role "bookie") (gt (len $removed) 1)) }}
+{{- $earlier := and $removed (eq $role "bookie") (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "disk-%s-%v" $name $live.replicas)) }}
+{{- if or (eq $role "metadata") $earlier (and (eq $role "bookie") (gt (len $removed) 1)) }}
 {{- range $removed }}
 {{- $pod := printf "%s-%d" $name . }}
 {{- if not (has $pod ($.Values.decommissioned | default list)) }}
