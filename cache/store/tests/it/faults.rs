@@ -237,7 +237,9 @@ async fn wrong_region_missing_bucket_and_nobody_there_are_told_apart() {
 
 #[tokio::test]
 async fn a_bucket_with_object_lock_gets_its_checksums_and_others_do_not_pay_for_them() {
-    let (stub, store) = stub().await;
+    let (stub, _) = stub().await;
+    // An attempt that timed out would be counted below.
+    let store = open_with(&stub.url("p"), StoreConfig { attempt_timeout: Interval::secs(20), ..config() });
     stub.want_md5();
     store.create("claim", Bytes::from_static(b"me"), C).await.expect("written at the second try");
     assert_eq!(stub.requests("PUT"), 2);

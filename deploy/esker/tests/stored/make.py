@@ -27,7 +27,7 @@ TOPICS: dict[str, tuple[int, dict[str, str]]] = {
     # Many small batches, for which bookies sort their journal file.
     "keyed": (4, {"esker.offload": "false"}),
     # Never closed: read from the journals alone.
-    "open": (1, {"esker.offload": "false"}),
+    "open": (1, {"esker.offload": "false", "message.timestamp.before.max.ms": "86400000", "remote.copy.lag.ms": "5"}),
     "table": (1, {"cleanup.policy": "compact", "esker.deletion.protection": "true"}),
     # Compacted but for its end, where no key comes twice.
     "balances": (1, {"cleanup.policy": "compact", "segment.bytes": "4096", "min.cleanable.dirty.ratio": "0.01"}),

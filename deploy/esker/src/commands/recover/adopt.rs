@@ -137,7 +137,7 @@ impl Inputs<'_> {
         if let Some(id) = partitions.iter().flat_map(|partition| &partition.report.unknown_bookies).next() {
             bail!(
                 "segments have replicas on bookie {id}, which was added after the source was written: run this again with its \
-             address in --bookies, or with `--lost-bookies {id}` if it is permanently lost"
+                 address in --bookies, or with `--lost-bookies {id}` if it is permanently lost"
             );
         }
         let state = adoption.state(&partitions);

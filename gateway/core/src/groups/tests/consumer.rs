@@ -192,7 +192,7 @@ fn an_older_epoch_commits_only_partitions_that_the_member_has_kept() {
 
 #[test]
 fn a_partition_that_returns_to_a_member_loses_its_old_epoch() {
-    let (mut member, topic) = (Member::new("a".to_owned()), TopicId([1; 16]));
+    let (mut member, topic) = (Member::new("a", None), TopicId([1; 16]));
     for (epoch, partitions) in [(1, vec![0, 1]), (2, vec![0]), (3, vec![0, 1])] {
         (member.epoch, member.assigned) = (epoch, [(topic, partitions.into_iter().collect())].into());
         member.update_assignment_epochs();
