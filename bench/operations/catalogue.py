@@ -76,7 +76,7 @@ BASIC = {
     "pause": Kind(pause, (), ("0.3", "1", "2")),
     "alter": Kind(topics.alter, ("topic alter",), TOPICS, {"cli": [None, None, None, "yes"]}),
 }
-# Every script has a random third of these.
+# Every script has a random quarter of these, and their prerequisites.
 OPTIONAL = {
     "produce-large": Kind(topics.produce, (), TOPICS, PARTITION | {"bytes": ["5000", "100000", "1500000"]}),
     "create": Kind(topics.create, ("topic create",), TOPICS, {"partitions": [None, None, "2"]}),
@@ -112,6 +112,17 @@ OPTIONAL = {
     "move-group": Kind(mirrors.move_group, ("mirror move-group",)),
 }
 STEPS = BASIC | OPTIONAL
+# A step or config, and the steps that have little or no effect without it. `start-mirror` is too expensive to be implied.
+PREREQUISITES = {
+    "max.message.bytes": ["produce-large"],
+    "delete": ["create", "undelete", "purge"],
+    "delete-records": ["undelete-records"],
+    "commit": ["join", "delete-group"],
+    "subscribe": ["alter-subscription", "unsubscribe"],
+    "consume": ["skip", "reset-subscription", "redrive"],
+    FORWARD: ["discard-timers"],
+    "promote": ["adopt", "back"],
+}
 # These cause no metadata backup.
 QUIET = {"produce", "produce-large", "check", "pause", "delete-records", "move", "join", "commit", "reset-offsets", "consume", "skip"}
 # These do not wait for the bucket.

@@ -8,6 +8,7 @@ from catalogue import (
     DISASTERS,
     MISHAPS,
     OPTIONAL,
+    PREREQUISITES,
     QUIET,
     ROUTINE,
     SETTINGS,
@@ -52,8 +53,12 @@ def cluster_plan(number: int) -> list[tuple[Step, bool]]:
 
 def generate(seed: int) -> Script:
     random, plan = Random(seed), cluster_plan(seed // SEEDS_PER_CLUSTER)
-    verbs = random.sample(list(OPTIONAL), -(-len(OPTIONAL) // 3))
+    verbs = random.sample(list(OPTIONAL), -(-len(OPTIONAL) // 4))
     configs = random.sample(list(CONFIGS), -(-len(CONFIGS) // 3))
+    for name, dependents in PREREQUISITES.items():
+        chosen = configs if name in CONFIGS else verbs
+        if name not in chosen and set(dependents) & set(verbs):
+            chosen.append(name)
     aliases = [*PLAIN[:random.randint(1, 2)], *[SOURCE, MIRROR] * ("start-mirror" in verbs)]
     weights = dict.fromkeys(verbs, 1) | dict.fromkeys(BASIC, 2) | {"produce": 6, "alter": 4}
 

@@ -3,7 +3,9 @@
 import argparse
 import itertools
 import random
+import signal
 import sys
+import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -40,11 +42,12 @@ def batches(options: argparse.Namespace) -> Iterator[dict[str, Script]]:
             by_cluster.setdefault(render(list(filter(is_shared, script))), {})[path.stem] = script
         yield from by_cluster.values()
         return
-    began = time.monotonic()
+    began, enough = time.monotonic(), threading.Event()
+    signal.signal(signal.SIGUSR1, lambda *_: enough.set())
     first, _, last = (options.seeds or f"{options.first_seed - options.first_seed % SEEDS_PER_CLUSTER}-{sys.maxsize}").partition("-")
     print(f"first seed: {first}")
     for _number, seeds in itertools.groupby(range(int(first), int(last or first) + 1), lambda seed: seed // SEEDS_PER_CLUSTER):
-        if options.minutes and time.monotonic() > began + 60 * options.minutes:
+        if enough.is_set() or options.minutes and time.monotonic() > began + 60 * options.minutes:
             return
         yield {f"seed{seed}": generate(seed) for seed in seeds}
 
