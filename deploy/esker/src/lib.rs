@@ -1,5 +1,4 @@
-//! The parts of the program that can be tested without a broker. Apart from it, because building it for tests once more would
-//! take as long as all of the rest.
+//! The parts of the program that can be tested without a broker.
 
 pub mod archive;
 pub mod certificate;

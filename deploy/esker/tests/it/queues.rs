@@ -242,3 +242,21 @@ async fn blocked_timers_and_dead_letters_raise_a_condition_until_they_move() {
     );
     assert_eq!(broker.metric("esker_subscription_timers_in_seconds_total"), Some(1.0));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reset_replays_300_partitions_from_the_bucket() {
+    let broker = &Standalone::start(&["--set=gateway.tail-cache=0"]).await;
+    ok(broker, "topic create t --partitions 300 --config local.retention.ms=0");
+    produce(broker, "t --key-delimiter :", &(0..900).map(|n| format!("{n}:{n}\n")).collect::<String>());
+    ok(broker, "subscription create t/w");
+    ok(broker, "cluster flush");
+    until("only the bucket has the records", || {
+        let segments = documents(ok(broker, "segment list t --json").into_bytes());
+        segments.iter().all(|segment| segment["tier"] == "object" || segment["state"] == "open")
+    });
+    ok(broker, "subscription reset t/w --to earliest");
+    assert_eq!(documents(ok(broker, "subscription list --json").into_bytes())[0]["backlog"], 900);
+    let received = ok(broker, "consume t --subscription w --to-end");
+    let received: std::collections::BTreeSet<u32> = received.lines().flat_map(str::parse).collect();
+    assert!(received.into_iter().eq(0..900));
+}
