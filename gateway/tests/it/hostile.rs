@@ -158,7 +158,7 @@ async fn a_broken_stream_ends_alone() {
     huge.send.write_all(&claim).await.expect("taken");
     assert!(huge.read().await.is_none(), "a frame that claims 4 GiB");
     let mut unknown = raw.stream().await;
-    unknown.write(&Frame::new(199, 5, &native::Produce {})).await;
+    unknown.write(&Frame::new(109, 5, &native::Produce {})).await;
     assert_eq!(unknown.read().await.as_ref().and_then(error), Some(ErrorCode::UnknownOpcode));
     good.write(&produce(2, batch(&["still here"]))).await;
     let answer = good.read().await.expect("answered");

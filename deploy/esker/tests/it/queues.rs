@@ -247,12 +247,15 @@ async fn blocked_timers_and_dead_letters_raise_a_condition_until_they_move() {
 async fn a_reset_replays_300_partitions_from_the_bucket() {
     let broker = &Standalone::start(&["--set=gateway.tail-cache=0"]).await;
     ok(broker, "topic create t --partitions 300 --config local.retention.ms=0");
-    produce(broker, "t --key-delimiter :", &(0..900).map(|n| format!("{n}:{n}\n")).collect::<String>());
+    // The newest closed segment stays on bookies.
+    for half in [0..450, 450..900] {
+        produce(broker, "t --key-delimiter :", &half.map(|n| format!("{}:{n}\n", n % 450)).collect::<String>());
+        ok(broker, "cluster flush");
+    }
     ok(broker, "subscription create t/w");
-    ok(broker, "cluster flush");
-    until("only the bucket has the records", || {
+    until("only the bucket has the first half", || {
         let segments = documents(ok(broker, "segment list t --json").into_bytes());
-        segments.iter().all(|segment| segment["tier"] == "object" || segment["state"] == "open")
+        segments.iter().all(|segment| segment["tier"] == "object" || segment["base_offset"] != 0)
     });
     ok(broker, "subscription reset t/w --to earliest");
     assert_eq!(documents(ok(broker, "subscription list --json").into_bytes())[0]["backlog"], 900);
