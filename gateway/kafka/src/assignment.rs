@@ -40,12 +40,6 @@ pub fn write_member_assignment(version: i16, assigned: &[(String, Vec<i32>)]) ->
     writer.finish(false).concat().into()
 }
 
-/// Whether the assignor has added its own data to a member's assignment.
-pub fn has_user_data(bytes: Bytes) -> bool {
-    let mut reader = Reader::new(bytes, DecodeLimits::default());
-    reader.i16().is_ok() && partitions(&mut reader).is_ok() && reader.i32().is_ok_and(|len| len > 0)
-}
-
 /// Partitions by topic.
 pub(crate) fn partitions(reader: &mut Reader) -> Result<Vec<(String, Vec<i32>)>, DecodeError> {
     // A topic has a length of two bytes and a count of four.
@@ -73,8 +67,6 @@ mod tests {
         assert_eq!(assigned, [("t".to_owned(), vec![0, 3])]);
         assert_eq!(write_member_assignment(1, &assigned), GOLDEN);
         assert_eq!(member_assignment(Bytes::new()).expect("nothing"), []);
-        let with = |data: &[u8]| has_user_data([&GOLDEN[..GOLDEN.len() - 4], data].concat().into());
-        assert_eq!([with(&[0xff; 4]), with(&[0; 4]), with(&[0, 0, 0, 1, 7])], [false, false, true]);
     }
 
     #[test]

@@ -20,7 +20,7 @@ mod text;
 mod writer;
 
 pub use api::{Api, Request, Response};
-pub use assignment::{has_user_data, member_assignment, write_member_assignment};
+pub use assignment::{member_assignment, write_member_assignment};
 pub use error::DecodeError;
 pub use field::{Records, Uuid};
 pub use header::RequestHeader;

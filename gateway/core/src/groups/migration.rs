@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use esker_kafka::{Subscription, has_user_data, member_assignment, write_member_assignment};
+use esker_kafka::{Subscription, member_assignment, write_member_assignment};
 use esker_types::{ErrorCode, TopicId};
 use prost::Message;
 
@@ -33,15 +33,7 @@ impl Group {
         };
         let mut consumer = Consumer::new(&self.name, cx.wall);
         if !classic.is_empty() {
-            let value = classic.value();
-            if value.members.iter().any(|member| has_user_data(member.assignment.clone())) {
-                let message = format!(
-                    "group {:?} uses a custom assignor, whose data would be lost: switch its members to a default assignor first",
-                    r.group
-                );
-                return Err(Refused { code: ErrorCode::UnknownGroup, message });
-            }
-            let found = if cx.topics.protocols_mix() { to_consumer(value, cx.topics) } else { None };
+            let found = if cx.topics.protocols_mix() { to_consumer(classic.value(), cx.topics) } else { None };
             let Some((header, members)) = found else {
                 let message = format!("group {:?} is used by members of the classic protocol", r.group);
                 return Err(Refused { code: ErrorCode::UnknownGroup, message });
