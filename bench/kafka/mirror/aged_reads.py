@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
+import ageing
 import producers
 import shares
 import topics
@@ -37,7 +38,8 @@ def mirrored_script(seed: int, is_kafka_3: bool) -> Script:
     at = next(index for index, step in enumerate(steps) if step.verb == "share")
     share, expire, *reads = steps[at:]
     early, middle, late = steps[:at // 2], steps[at // 2:at * 5 // 6], steps[at * 5 // 6:at]
-    return [*early, Step("kill", "all"), *reads, *middle, expire, *reads, Step("promote"), *late, share, *reads, Step("restore"), *reads]
+    return [*early, Step("kill", "all"), *reads, *middle, expire, *reads, Step("promote"), *late, share, expire, *reads,
+            Step("restore"), *reads]
 
 
 def for_kafka_3(step: Step) -> Step:
@@ -68,7 +70,7 @@ class MirroredWorld(World):
             raise NotApplicable
         if step.verb not in WRITES:
             self.catch_up()
-        own: dict[str, Callable[[Step], None]] = {"create": self.create, "config": self.config, "promote": self.promote}
+        own: dict[str, Callable[[Step], None]] = {each.__name__: each for each in (self.create, self.config, self.expire, self.promote)}
         (own.get(step.verb) or partial(STEPS[step.verb], self))(step)
         self.counts[f"mirrored {step.verb}"] += 1
 
@@ -109,6 +111,12 @@ class MirroredWorld(World):
         topics.alter(self.esker, name, barrier)
         topics.wait_for_config(self.esker, name, barrier)
 
+    def expire(self, step: Step) -> None:
+        """A mirror has no retention of its own (R92), and the source never cleans."""
+        ageing.wait_for_retention_check(self)
+        for partition in self.topic(step).partitions:
+            expect("retention has trimmed a mirror", lag(partition), (0, 0))
+
     def promote(self, _: Step) -> None:
         for partition in (partition for topic in self.topics.values() for partition in topic.partitions):
             partition.read_kafka()
@@ -121,9 +129,9 @@ class MirroredWorld(World):
 
 
 def lag(partition: Partition) -> tuple[int, int]:
-    """Of the log start, and of the end. Esker's own retention may have moved its log start further."""
+    """Of the log start, and of the end."""
     start, end = (partition.kafka.list_offset(at).offset - partition.esker.list_offset(at).offset for at in (EARLIEST, LATEST))
-    return max(start, 0), end
+    return start, end
 
 
 def aged(scene: Scene) -> str:
