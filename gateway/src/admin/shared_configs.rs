@@ -3,7 +3,7 @@
 use esker_metadata_core::group_settings::queues::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, FILTER};
 use esker_metadata_core::queues::SubscriptionKind;
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{GroupSettings, Setting};
+use esker_metadata_core::{GroupSettings, Setting, TopicRecord};
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
@@ -27,7 +27,14 @@ pub fn check_create(caller: Caller<'_>, topic: &str, name: &str, changes: &[Sett
     if !changes.is_empty() {
         caller.demand(Operation::AlterConfigs, Resource::Group(name))?;
     }
-    let others = Others::of(caller, topic, name);
+    // A recreated topic can have other configs than the deleted one, unless they would discard that one's records.
+    let deleted = Others::of(caller, name, |other| other.name == topic && other.trashed.is_some());
+    deleted.check_discarding(
+        caller,
+        changes,
+        "purge the deleted topic of that name, or use another subscription name",
+    )?;
+    let others = Others::of(caller, name, |other| other.name != topic);
     let inherits_filter = !others.topics.is_empty()
         && !others.configs.queue_text(SubscriptionKind::Native, FILTER).is_empty()
         && changes.iter().all(|change| change.name != FILTER);
@@ -38,23 +45,25 @@ pub fn check_create(caller: Caller<'_>, topic: &str, name: &str, changes: &[Sett
 }
 
 pub fn check_alter(caller: Caller<'_>, topic: &str, name: &str, changes: &[Setting]) -> Result<(), ErrorInfo> {
-    let others = Others::of(caller, topic, name);
-    match others.changed(changes).into_iter().find(|config| DISCARDING.contains(config)) {
-        Some(config) => Err(others.conflict(caller, config, "add --all-topics to change all of them")),
-        None => Ok(()),
-    }
+    let others = Others::of(caller, name, |other| other.name != topic || other.trashed.is_some());
+    others.check_discarding(caller, changes, "add --all-topics to change all of them")
 }
 
 impl<'a> Others<'a> {
-    fn of(caller: Caller<'_>, topic: &str, name: &'a str) -> Self {
+    fn of(caller: Caller<'_>, name: &'a str, is_other: impl Fn(&TopicRecord) -> bool) -> Self {
         caller.gateway.cluster.view.read(|state| {
             let topics = state.state_topics().filter_map(|found| state.data_topic(found));
-            let topics = topics.filter(|other| other.name != topic);
+            let topics = topics.filter(|other| is_other(other));
             let topics =
                 topics.filter_map(|other| Some((other.name.clone(), state.subscription(other.id, name)?.kind)));
             let configs = state.group(name).map_or(GroupSettings::NONE, |group| group.settings.clone());
             Self { name, topics: topics.collect(), configs }
         })
+    }
+
+    fn check_discarding(&self, caller: Caller<'_>, changes: &[Setting], advice: &str) -> Result<(), ErrorInfo> {
+        let config = self.changed(changes).into_iter().find(|config| DISCARDING.contains(config));
+        config.map_or(Ok(()), |config| Err(self.conflict(caller, config, advice)))
     }
 
     /// The configs whose effective value changes for one of them. The metadata quorum rejects invalid changes.
