@@ -46,8 +46,10 @@ class Shrinker:
         self.deadline = time.monotonic() + seconds
 
     def shrink(self) -> Script:
-        if not self.attempt(self.script, [dict.fromkeys(self.shared())]):
-            self.attempt(self.script, [dict.fromkeys(self.shared(), Step("wait", "2"))])
+        # A failure can depend on the time that the script spent waiting for the others of its cluster.
+        for instead in (None, Step("wait", "2"), Step("wait", "8")):
+            if self.attempt(self.script, [dict.fromkeys(self.shared(), instead)]):
+                break
         self.round(remove_groups(self.script))
         for index in reversed(self.shared()):
             if index < len(self.script) and self.script[index].verb != "wait":
