@@ -1,1 +1,1 @@
-"""Shared by the Python tests: a launcher of Esker processes, a Kafka client, scripts and waiting. Put `bench` on PYTHONPATH."""
+"""Shared by the Python tests and benchmarks: see ../README.md. Put `bench` on PYTHONPATH."""

@@ -1,25 +1,35 @@
 """Listen addresses for the servers of a test."""
 
+import itertools
 import os
 import socket
 
 Address = tuple[str, int]
+# Below the ephemeral range, so no other socket takes a port while its server restarts.
+PORTS = range(21_000, 32_000)
+_ports = itertools.cycle(PORTS)
 
 
-def loopback_addresses(count: int, first_port: int = 21_000) -> list[Address]:
-    """Free ports on a loopback address that is derived from the process id. They are below the ephemeral range, so no other
-    socket takes one while its server restarts."""
+def loopback_host() -> str:
+    """Derived from the process id, so tests that run at the same time do not compete for ports."""
     pid = os.getpid()
-    host = f"127.{1 + (pid >> 16)}.{pid >> 8 & 255}.{pid & 255}"
-    found: list[Address] = []
-    for port in range(first_port, first_port + 1_000):
-        with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    return f"127.{1 + (pid >> 16)}.{pid >> 8 & 255}.{pid & 255}"
+
+
+def free_address(host: str | None = None) -> Address:
+    """A port is returned again only after all the others, so its server need not bind it before the next call."""
+    host = host or loopback_host()
+    for port in itertools.islice(_ports, len(PORTS)):
+        with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
             try:
-                probe.bind((host, port))
+                tcp.bind((host, port))
+                udp.bind((host, port))
             except OSError:
                 continue
-        found.append((host, port))
-        if len(found) == count:
-            return found
-    raise OSError(f"{host} has fewer than {count} free ports from 21000 to 21999")
+        return host, port
+    raise OSError(f"{host} has no free port from {PORTS[0]} to {PORTS[-1]}")
+
+
+def joined(*addresses: Address) -> str:
+    """`HOST:PORT,HOST:PORT`"""
+    return ",".join(f"{host}:{port}" for host, port in addresses)

@@ -18,12 +18,12 @@ class Failure(Exception):
         self.kind, self.detail = kind, detail
 
 
-def wait_for(kind: str, probe: Callable[[], T], reached: Callable[[T], object], pause_max: float = 0.4) -> T:
+def wait_for(kind: str, probe: Callable[[], T], reached: Callable[[T], object], pause_max: float = 0.4, seconds: float = PATIENCE) -> T:
     """Returns the first result of `probe` that satisfies `reached`."""
-    deadline, pause = time.monotonic() + PATIENCE, 0.02
+    deadline, pause = time.monotonic() + seconds, 0.02
     while not reached(state := probe()):
         if time.monotonic() > deadline:
-            raise Failure(kind, f"after {PATIENCE} s: {state}")
+            raise Failure(kind, f"after {seconds:g} s: {state}")
         time.sleep(pause)
         pause = min(2 * pause, pause_max)
     return state
