@@ -6,7 +6,6 @@ pub mod check;
 pub mod cluster;
 pub mod compare;
 pub mod cpu;
-pub mod dice;
 pub mod elastic;
 pub mod history;
 pub mod idle;

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use esker_bookie_core::journal::FileId;
 use esker_bookie_core::journal::storage::{ReadAt, ReadFault};
-
-use crate::rng::Rng;
+use esker_types::random::Rng;
 
 /// What a disk writes at once; a power cut tears writes between sectors, never inside one.
 pub const SECTOR: usize = 512;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use esker_gateway_core::partition::Event;
 use esker_metadata_core::PartitionRecord;
+use esker_types::random::Rng;
 use esker_types::{Offset, PartitionId, Rules, WallMs};
 
 use crate::client::{Pending, values};
 use crate::oracle::Value;
-use crate::rng::Rng;
 use crate::sometimes::Case;
 use crate::world::World;
 

@@ -24,7 +24,6 @@ pub mod oracle;
 pub mod plan;
 pub mod queue;
 pub mod queues;
-pub mod rng;
 pub mod run;
 pub mod show;
 pub mod shrink;

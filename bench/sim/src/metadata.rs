@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use esker_gateway_core::partition::{MemberChoice, ProposeOutcome, RecordRead, Tag};
 use esker_metadata_core::{Applied, BookieRecord, Change, Command, CommandResult, PartitionRecord, State};
+use esker_types::random::Rng;
 use esker_types::{BookieId, ErrorCode, InstanceId, Member, PartitionId, Quorum, Rules, SegmentId, SessionId};
 
 use crate::network::Node;
@@ -50,7 +51,7 @@ impl<R: Rules> World<R> {
         let deaf = self.network.is_cut(Node::Metadata, from);
         let faults = if self.healed { Default::default() } else { self.plan.faults };
         let rate = self.unknown_rate;
-        let strikes = |fault: Fault, rng: &mut crate::rng::Rng| faults.has(fault) && rng.chance(rate);
+        let strikes = |fault: Fault, rng: &mut Rng| faults.has(fault) && rng.chance(rate);
         let apply = |answer: bool| What::Apply { commands: vec![command.clone()], asker: answer.then_some(asker) };
         let unknown = if cut {
             if self.rng.chance(500) {

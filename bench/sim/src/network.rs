@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use esker_types::random::Rng;
+
 use crate::plan::{Fault, Faults};
-use crate::rng::Rng;
 
 /// A place that messages come from and go to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +47,7 @@ pub struct Network {
 
 impl Network {
     pub fn new(mean_us: u64, faults: Faults, rng: &mut Rng) -> Self {
-        let rate = |on: bool, rng: &mut Rng| if on { *rng.pick(&[5, 30, 120, 250]) } else { 0 };
+        let rate = |on: bool, rng: &mut Rng| if on { rng.pick(&[5, 30, 120, 250]) } else { 0 };
         Self {
             mean_us,
             loss: rate(faults.has(Fault::MessageLoss), rng),

@@ -8,11 +8,11 @@ use esker_bookie_core::owner::OwnerLimits;
 use esker_bookie_core::recovery::RecoveryLimits;
 use esker_gateway_core::partition::{Config, Settings};
 use esker_types::Quorum;
+use esker_types::random::Rng;
 
 use crate::expiry::KEEP_MS;
 use crate::machines::{MakeMachine, groups};
 use crate::objects::ObjectsPlan;
-use crate::rng::Rng;
 use crate::transactions::coordinator;
 use crate::zones::ZonesPlan;
 
@@ -208,7 +208,7 @@ impl Plan {
     pub fn from_seed(seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x5eed_0fe5_4e12);
         // Most seeds run the default quorum of production; the others share the rest.
-        let (write, ack) = if rng.chance(450) { (3, 2) } else { *rng.pick(&QUORUMS) };
+        let (write, ack) = if rng.chance(450) { (3, 2) } else { rng.pick(&QUORUMS) };
         let spare = rng.range(0, 2) as usize;
         let mut plan = Self {
             seed,
@@ -221,18 +221,18 @@ impl Plan {
             producers: rng.range(1, 2) as usize,
             batches: rng.range(3, 10),
             in_flight: rng.range(1, 5) as usize,
-            batch_bytes: *rng.pick(&[60, 100, 300, 1500]),
-            entry_bytes_max: *rng.pick(&[1, 300, 2_000, 8_000]),
-            segment_bytes: *rng.pick(&[900, 2_000, 6_000, 1 << 20]),
-            snapshot_bytes: *rng.pick(&[400, 2_000, 10_000, 1 << 20]),
-            journal_file_bytes: *rng.pick(&[24, 32, 64]) << 10,
-            network_us: *rng.pick(&[50, 200, 1_000, 8_000]),
-            disk_us: *rng.pick(&[30, 300, 2_000, 10_000]),
-            metadata_us: *rng.pick(&[200, 1_000, 5_000, 30_000]),
-            think_us: *rng.pick(&[1, 500, 5_000, 30_000]),
-            member_timeout_ms: *rng.pick(&[5, 30, 200, 1_000]),
-            produce_timeout_ms: *rng.pick(&[20, 100, 500, 2_000]),
-            nemesis_us: *rng.pick(&[500, 2_000, 10_000, 40_000]),
+            batch_bytes: rng.pick(&[60, 100, 300, 1500]),
+            entry_bytes_max: rng.pick(&[1, 300, 2_000, 8_000]),
+            segment_bytes: rng.pick(&[900, 2_000, 6_000, 1 << 20]),
+            snapshot_bytes: rng.pick(&[400, 2_000, 10_000, 1 << 20]),
+            journal_file_bytes: rng.pick(&[24, 32, 64]) << 10,
+            network_us: rng.pick(&[50, 200, 1_000, 8_000]),
+            disk_us: rng.pick(&[30, 300, 2_000, 10_000]),
+            metadata_us: rng.pick(&[200, 1_000, 5_000, 30_000]),
+            think_us: rng.pick(&[1, 500, 5_000, 30_000]),
+            member_timeout_ms: rng.pick(&[5, 30, 200, 1_000]),
+            produce_timeout_ms: rng.pick(&[20, 100, 500, 2_000]),
+            nemesis_us: rng.pick(&[500, 2_000, 10_000, 40_000]),
             acts: rng.range(3, 18) as u32,
             faults: Faults::default(),
             objects: None,
@@ -244,7 +244,7 @@ impl Plan {
             steady: Rng::new(seed ^ 0x57ea_d1e5).chance(100),
         };
         // A seed with every fault on at once seldom gets deep into any: each takes a random subset.
-        let density = *rng.pick(&[60, 150, 300, 500]);
+        let density = rng.pick(&[60, 150, 300, 500]);
         for fault in Fault::ALL.iter().filter(|fault| !OF_THE_TIER.contains(fault)) {
             if rng.chance(density) {
                 plan.faults = plan.faults.with(*fault);
@@ -308,7 +308,7 @@ impl Plan {
         self.add_machine();
         self.machine = Some(coordinator);
         self.transactions = true;
-        self.partitions = *rng.pick(&[2, 2, 3, 4]);
+        self.partitions = rng.pick(&[2, 2, 3, 4]);
         self.producers = rng.range(1, 3) as usize;
         self.batches = rng.range(2, 7);
         // What comes late must not be taken for what comes next.
@@ -317,13 +317,13 @@ impl Plan {
             (self.disk_us, self.think_us) = (30, 1);
         }
         // Bytes of a few transactions, so that there are snapshots and rolls between them.
-        self.segment_bytes = *rng.pick(&[600, 1_500, 6_000]);
-        self.snapshot_bytes = *rng.pick(&[400, 2_000]);
+        self.segment_bytes = rng.pick(&[600, 1_500, 6_000]);
+        self.snapshot_bytes = rng.pick(&[400, 2_000]);
     }
 
     /// History in a bucket: short segments, and what may happen to them there.
     fn add_objects(&mut self, rng: &mut Rng) {
-        self.segment_bytes = *rng.pick(&[900, 2_000, 4_000]);
+        self.segment_bytes = rng.pick(&[900, 2_000, 4_000]);
         self.batches += rng.range(2, 8);
         self.objects = Some(ObjectsPlan::draw(self, rng));
         self.share_objects(&mut Rng::new(self.seed ^ 0x05aa_12ed));
@@ -362,7 +362,7 @@ impl Plan {
         if rng.chance(400) {
             return;
         }
-        self.profile = *rng.pick(&profiles);
+        self.profile = rng.pick(&profiles);
         let (always, often): (&[Fault], &[Fault]) = match self.profile {
             Profile::Mixed => (&[], &[]),
             Profile::Ownership => (
@@ -417,23 +417,23 @@ impl Plan {
         match self.profile {
             Profile::Files => {
                 self.journal_file_bytes = 24 << 10;
-                self.segment_bytes = *rng.pick(&[1_200, 4_000]);
+                self.segment_bytes = rng.pick(&[1_200, 4_000]);
                 self.batches += 12;
             }
             Profile::Producers => {
                 self.in_flight = self.in_flight.max(3);
-                self.produce_timeout_ms = *rng.pick(&[20, 100]);
-                self.segment_bytes = *rng.pick(&[1_200, 4_000, 16_000]);
+                self.produce_timeout_ms = rng.pick(&[20, 100]);
+                self.segment_bytes = rng.pick(&[1_200, 4_000, 16_000]);
             }
             Profile::Limbo => {
-                let (write, ack) = *rng.pick(&[(2, 2), (3, 3), (3, 2)]);
+                let (write, ack) = rng.pick(&[(2, 2), (3, 3), (3, 2)]);
                 self.quorum = Quorum { write, ack };
                 self.bookies = self.bookies.max(usize::from(write) + 2);
                 self.segment_bytes = 1 << 20;
-                self.nemesis_us = *rng.pick(&[10_000, 40_000]);
+                self.nemesis_us = rng.pick(&[10_000, 40_000]);
                 self.faults = self.faults.without(Fault::GoneForGood).without(Fault::TopicDelete);
             }
-            Profile::Unknown => self.segment_bytes = *rng.pick(&[700, 1_200, 4_000]),
+            Profile::Unknown => self.segment_bytes = rng.pick(&[700, 1_200, 4_000]),
             _ => {}
         }
     }

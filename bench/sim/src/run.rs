@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use esker_metadata_core::deletion::RECORDS_UNDELETE_MS;
 use esker_metadata_core::{Command, CreateTopic, InitCluster, Reply, Setting};
+use esker_types::random::Rng;
 use esker_types::{ClusterId, Rules, Time, TopicId};
 
 use crate::bookie::Bookie;
@@ -20,7 +21,6 @@ use crate::objects::Objects;
 use crate::oracle::{Oracle, PLAIN_FROM, Violation};
 use crate::plan::Plan;
 use crate::queue::Queue;
-use crate::rng::Rng;
 use crate::sometimes::{Case, Sometimes};
 use crate::trace::Trace;
 use crate::transactions::{Ledger, Teller};
@@ -70,7 +70,7 @@ impl<R: Rules> World<R> {
     pub fn new(plan: Plan, print: bool) -> Self {
         let mut rng = Rng::new(plan.seed);
         let network = Network::new(plan.network_us, plan.faults, &mut rng);
-        let unknown_rate = *rng.pick(&[50, 200, 500]);
+        let unknown_rate = rng.pick(&[50, 200, 500]);
         let nemesis = Nemesis::new(plan.acts);
         let bookies = (0..plan.bookies).map(|_| Bookie::new(&mut rng)).collect();
         let gateways = (0..plan.gateways).map(|_| Gateway::new()).collect();

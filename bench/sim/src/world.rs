@@ -7,6 +7,7 @@ use esker_bookie_core::owner::{Add, AddAnswer, FenceAnswer};
 use esker_gateway_core::ask::Answer;
 use esker_gateway_core::partition::{EntriesRead, Mirrored, ProposeOutcome, RecordRead, Ticket, Transfer};
 use esker_metadata_core::{Command, PartitionInfo};
+use esker_types::random::Rng;
 use esker_types::{EntryId, Epoch, ErrorCode, Member, Offset, PartitionId, Rules, SegmentId, SessionId, Time};
 use esker_wire::batch::Batch;
 
@@ -23,7 +24,6 @@ use crate::objects::{BucketRead, Late, Objects};
 use crate::oracle::Oracle;
 use crate::plan::{Fault, Plan};
 use crate::queue::Queue;
-use crate::rng::Rng;
 use crate::sometimes::{Case, Sometimes};
 use crate::trace::Trace;
 use crate::transactions::{Carried, Ledger, Questioner, Teller};

@@ -8,11 +8,11 @@ use std::time::Duration;
 use esker_bookie_core::placement::{self, Candidate, Health};
 use esker_gateway_core::partition::{Event, MemberChoice};
 use esker_metadata_core::{ClosedSegment, OpenSegment};
+use esker_types::random::Rng;
 use esker_types::{BookieId, Entry, Member, Quorum, Rules};
 
 use crate::client::Producer;
 use crate::plan::{Fault, Faults, Plan};
-use crate::rng::Rng;
 use crate::run::CONVERGE;
 use crate::sometimes::Case;
 use crate::world::World;
@@ -63,7 +63,7 @@ pub struct ZonesPlan {
 
 impl Plan {
     pub(crate) fn add_zones(&mut self, rng: &mut Rng) {
-        let (of, write, ack) = *rng.pick(&LAYOUTS);
+        let (of, write, ack) = rng.pick(&LAYOUTS);
         (self.bookies, self.quorum) = (of.len(), Quorum { write, ack });
         self.zones = Some(ZonesPlan { of, is_late: rng.chance(250) });
         self.faults = Faults(self.faults.0 & Faults::of(&TRANSIENT).0).with(Fault::BookieCrash);

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use esker_types::random::Rng;
 use serde::Serialize;
 use tokio::time::sleep;
 
 use super::World;
 use crate::cluster::Signal;
-use crate::dice::Dice;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -53,60 +53,60 @@ const SLOW: u32 = 4_000;
 const HOUR: u64 = 3_600;
 
 /// Does it, waits, and undoes it. Gives what happened, for the list.
-pub async fn strike(world: &mut World, kind: Kind, dice: &mut Dice) -> Result<String> {
+pub async fn strike(world: &mut World, kind: Kind, rng: &mut Rng) -> Result<String> {
     let nodes = world.nodes();
-    let node = pick(&nodes, dice).clone();
+    let node = pick(&nodes, rng).clone();
     let others: Vec<String> = nodes.iter().filter(|other| **other != node).cloned().collect();
     match kind {
         Kind::Kill => {
             world.cluster.signal(&node, Signal::Kill).await?;
-            hold(dice, 0, 3_000).await;
+            hold(rng, 0, 3_000).await;
             world.cluster.restart(&node).await?;
             Ok(node)
         }
         Kind::Pause => {
             world.cluster.signal(&node, Signal::Pause).await?;
             let pid = world.pid(&node)?;
-            let time = hold(dice, 200, 4_000).await;
+            let time = hold(rng, 200, 4_000).await;
             let stopped = is_stopped(pid)?;
             world.cluster.signal(&node, Signal::Resume).await?;
             ensure!(stopped, "{node} did not stop");
             Ok(format!("{node} for {time:?}"))
         }
         Kind::Partition | Kind::OneWay => {
-            let other = pick(&others, dice).clone();
+            let other = pick(&others, rng).clone();
             let mut cuts = vec![(node.clone(), other.clone())];
             if kind == Kind::Partition {
                 cuts.push((other.clone(), node.clone()));
             }
-            let time = cut(world, &cuts, dice).await?;
+            let time = cut(world, &cuts, rng).await?;
             Ok(format!("{node} to {other} for {time:?}"))
         }
         Kind::Isolated => {
-            let time = cut(world, &both_ways(&node, &others), dice).await?;
+            let time = cut(world, &both_ways(&node, &others), rng).await?;
             Ok(format!("{node} for {time:?}"))
         }
         Kind::WithoutMetadata | Kind::WithoutBookies => {
-            let gateway = pick(&world.cluster.ids("gateway"), dice).clone();
+            let gateway = pick(&world.cluster.ids("gateway"), rng).clone();
             let role = if kind == Kind::WithoutMetadata { "metadata" } else { "bookie" };
-            let time = cut(world, &both_ways(&gateway, &world.cluster.ids(role)), dice).await?;
+            let time = cut(world, &both_ways(&gateway, &world.cluster.ids(role)), rng).await?;
             Ok(format!("{gateway} for {time:?}"))
         }
         Kind::SlowLink => {
             world.hosts.slow(&node, Some(SLOW))?;
-            let time = hold(dice, 1_000, 4_000).await;
+            let time = hold(rng, 1_000, 4_000).await;
             world.hosts.slow(&node, None)?;
             Ok(format!("{node} for {time:?}"))
         }
         Kind::FullDisk => {
-            let bookie = pick(&world.cluster.ids("bookie"), dice).clone();
+            let bookie = pick(&world.cluster.ids("bookie"), rng).clone();
             let file = world.disk(&bookie).join("filler");
             let filled = tokio::task::spawn_blocking({
                 let file = file.clone();
                 move || fill(&file)
             });
             let bytes = filled.await?;
-            let time = hold(dice, 1_000, 4_000).await;
+            let time = hold(rng, 1_000, 4_000).await;
             std::fs::remove_file(&file).context("can't make room again")?;
             // A bookie may end itself rather than guess.
             if !world.runs(&bookie) {
@@ -116,22 +116,22 @@ pub async fn strike(world: &mut World, kind: Kind, dice: &mut Dice) -> Result<St
         }
         Kind::ClockJump => {
             let clock = world.clocks.get(&node).context("no clock to turn")?.clone();
-            let seconds = i64::try_from(1 + dice.below(HOUR))?;
-            let seconds = if dice.one_in(2) { seconds } else { -seconds };
+            let seconds = i64::try_from(1 + rng.below(HOUR))?;
+            let seconds = if rng.one_in(2) { seconds } else { -seconds };
             clock.set(seconds)?;
-            let time = hold(dice, 1_500, 4_000).await;
+            let time = hold(rng, 1_500, 4_000).await;
             clock.set(0)?;
             Ok(format!("{node} by {seconds} s for {time:?}"))
         }
     }
 }
 
-fn pick<'a>(from: &'a [String], dice: &mut Dice) -> &'a String {
-    &from[usize::try_from(dice.below(from.len() as u64)).unwrap_or(0)]
+fn pick<'a>(from: &'a [String], rng: &mut Rng) -> &'a String {
+    &from[rng.index(from.len())]
 }
 
-async fn hold(dice: &mut Dice, least_ms: u64, most_ms: u64) -> Duration {
-    let time = Duration::from_millis(least_ms + dice.below(most_ms - least_ms));
+async fn hold(rng: &mut Rng, least_ms: u64, most_ms: u64) -> Duration {
+    let time = Duration::from_millis(least_ms + rng.below(most_ms - least_ms));
     sleep(time).await;
     time
 }
@@ -141,11 +141,11 @@ fn both_ways(node: &str, others: &[String]) -> Vec<(String, String)> {
     others.iter().flat_map(pair).collect()
 }
 
-async fn cut(world: &World, cuts: &[(String, String)], dice: &mut Dice) -> Result<Duration> {
+async fn cut(world: &World, cuts: &[(String, String)], rng: &mut Rng) -> Result<Duration> {
     for (from, to) in cuts {
         world.hosts.cut(from, to, true)?;
     }
-    let time = hold(dice, 500, 4_000).await;
+    let time = hold(rng, 500, 4_000).await;
     for (from, to) in cuts {
         world.hosts.cut(from, to, false)?;
     }

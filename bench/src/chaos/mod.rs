@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use esker_client::{Client, ClientConfig, ProducerConfig, Trust};
+use esker_types::random::Rng;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -26,7 +27,6 @@ use self::pager::{Pager, Pages, Progress};
 use crate::check::{Checker, Fault};
 use crate::cluster::zones::Zones;
 use crate::cluster::{Cluster, Place, Places, Spec};
-use crate::dice::Dice;
 use crate::workload::{Load, Running};
 use crate::{read, record};
 
@@ -135,19 +135,24 @@ pub async fn run(setup: Setup) -> Result<Report> {
     let followers = Followers::start(&client, TOPIC, setup.partitions, &progress);
     let pager = Pager::start(pages.clone(), TOPIC, progress);
 
-    let kinds: Vec<Kind> =
+    let mut kinds: Vec<Kind> =
         faults::ALL.into_iter().filter(|kind| *kind != Kind::ClockJump || !world.clocks.is_empty()).collect();
-    let (mut dice, until) = (Dice::new(setup.seed, 0), Instant::now() + setup.time);
+    let (mut rng, until) = (Rng::stream(setup.seed, 0), Instant::now() + setup.time);
     let (mut struck, mut landed) = (Vec::new(), BTreeMap::new());
     // On a machine that is busy with other things it takes longer until enough has happened.
     while Instant::now() < until || struck.len() < setup.faults {
-        sleep(Duration::from_millis(100 + dice.below(900))).await;
-        let kind = kinds[usize::try_from(dice.below(kinds.len() as u64))?];
-        let what = faults::strike(&mut world, kind, &mut dice).await.with_context(|| format!("{kind:?}"))?;
+        sleep(Duration::from_millis(100 + rng.below(900))).await;
+        // Every kind of fault occurs once before any is repeated.
+        let turn = struck.len() % kinds.len();
+        if turn == 0 {
+            rng.shuffle(&mut kinds);
+        }
+        let kind = kinds[turn];
+        let what = faults::strike(&mut world, kind, &mut rng).await.with_context(|| format!("{kind:?}"))?;
         *landed.entry(kind).or_default() += 1;
         struck.push((kind, what));
     }
-    let (zone_losses, unwritable) = lose_zones(&mut world, &setup.zones, &mut load, &mut dice).await?;
+    let (zone_losses, unwritable) = lose_zones(&mut world, &setup.zones, &mut load, &mut rng).await?;
     if setup.outage {
         outages::stop_writes(&mut world, &mut load).await.context("outage")?;
     }
@@ -215,12 +220,12 @@ async fn lose_zones(
     world: &mut World,
     zones: &Zones,
     load: &mut Running,
-    dice: &mut Dice,
+    rng: &mut Rng,
 ) -> Result<(Vec<ZoneLoss>, Fault)> {
     let (mut losses, mut late) = (Vec::new(), Fault::default());
     let names = Some(zones.names()).filter(|names| names.len() >= 3).unwrap_or_default();
     for (partitioned, zone) in [false, true].into_iter().flat_map(|how| names.iter().map(move |zone| (how, zone))) {
-        let lost = outages::lose_zone(world, zones, zone, partitioned, load, dice).await;
+        let lost = outages::lose_zone(world, zones, zone, partitioned, load, rng).await;
         let lost = lost.with_context(|| format!("loss of zone {zone}"))?;
         if lost.writable_after_ms.is_none_or(|ms| Duration::from_millis(ms) > WRITABLE_WITHIN) {
             late.add(|| format!("{lost:?}"));

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use esker_types::random::Rng;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -10,7 +11,6 @@ use super::pager::PAGE_WITHIN;
 use super::{PATIENCE, World};
 use crate::cluster::Signal;
 use crate::cluster::zones::Zones;
-use crate::dice::Dice;
 use crate::workload::Running;
 
 /// Every partition must be writable within this time after the loss of a zone.
@@ -39,16 +39,16 @@ pub async fn lose_zone(
     zone: &str,
     partitioned: bool,
     load: &mut Running,
-    dice: &mut Dice,
+    rng: &mut Rng,
 ) -> Result<ZoneLoss> {
     let lost = zones.nodes(&world.cluster, zone);
     let others: Vec<String> = world.nodes().into_iter().filter(|node| !lost.contains(node)).collect();
     let bookies: Vec<String> = world.cluster.ids("bookie").into_iter().filter(|node| others.contains(node)).collect();
-    let restarted = bookies[usize::try_from(dice.below(bookies.len() as u64))?].clone();
+    let restarted = bookies[rng.index(bookies.len())].clone();
     world.cluster.signal(&restarted, Signal::Kill).await?;
     sleep(RESTART).await;
     world.cluster.restart(&restarted).await?;
-    sleep(Duration::from_millis(dice.below(1_500))).await;
+    sleep(Duration::from_millis(rng.below(1_500))).await;
 
     match partitioned {
         true => cut(world, &lost, &others, true)?,

@@ -6,6 +6,7 @@ use esker_cache::pools::PoolMetrics;
 use esker_cache::store::StoreMetrics;
 use esker_cache::{Config, For, Pools, Reader, Store};
 use esker_metadata_core::RootPlace;
+use esker_types::random::Rng;
 use esker_types::{ClusterId, PartitionId, SegmentId};
 use serde::Serialize;
 
@@ -124,20 +125,17 @@ impl<'a> Looking<'a> {
 
 /// Offsets all over a log, the same for the same log.
 pub(super) struct Places {
-    state: u64,
+    rng: Rng,
     records: u64,
 }
 
 impl Places {
     pub fn new(records: u64) -> Self {
-        Self { state: 0x9e37_79b9_7f4a_7c15 ^ records, records }
+        Self { rng: Rng::new(records), records }
     }
 
     pub fn next(&mut self) -> i64 {
-        self.state ^= self.state << 13;
-        self.state ^= self.state >> 7;
-        self.state ^= self.state << 17;
-        (self.state % self.records) as i64
+        self.rng.below(self.records) as i64
     }
 }
 

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use esker_cache::testing::payload;
 use esker_client::{Client, Delivery, ProducerConfig, Record, Start};
+use esker_types::random::Rng;
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -15,7 +16,6 @@ use super::history::copies;
 use super::world::{Setup, World};
 use crate::cluster::metrics;
 use crate::cpu;
-use crate::dice::Dice;
 use crate::load::stats::median;
 
 const TOPIC: &str = "compacted";
@@ -202,12 +202,12 @@ async fn reading(client: &Client, plan: &Plan) -> Result<Reading> {
     }
     let bytes_per_second = bytes as f64 / began.elapsed().as_secs_f64();
 
-    let mut dice = Dice::new(bytes as u64, 0);
+    let mut rng = Rng::stream(bytes as u64, 0);
     let (mut took, until) = (Vec::new(), Instant::now() + WINDOW);
     while Instant::now() < until {
-        let partition = u32::try_from(dice.below(plan.partitions.into()))?;
+        let partition = u32::try_from(rng.below(plan.partitions.into()))?;
         // Compaction leaves offsets as they are.
-        let offset = dice.below(plan.keys_of_one() * plan.rounds);
+        let offset = rng.below(plan.keys_of_one() * plan.rounds);
         let began = Instant::now();
         let mut reader = client.reader(TOPIC, partition, Start::Offset(offset.cast_signed()));
         reader.next().await.context("there is a record behind it")??;

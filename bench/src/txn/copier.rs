@@ -4,10 +4,10 @@
 use anyhow::{Context, Result, bail};
 use esker_client::native::CommittedOffset;
 use esker_client::{Client, ErrorCode, Reader, Record, Start, TransactionalProducer};
+use esker_types::random::Rng;
 use tokio::sync::watch;
 
 use super::{ACCOUNTS, COPIES, Setup, producer};
-use crate::dice::Dice;
 
 const GROUP: &str = "copiers";
 /// It dies in one of so many transactions.
@@ -20,7 +20,7 @@ pub async fn run(
     partition: u32,
     mut end: watch::Receiver<Option<Vec<i64>>>,
 ) -> Result<u64> {
-    let mut dice = Dice::new(setup.seed, 1000 + u64::from(partition));
+    let mut rng = Rng::stream(setup.seed, 1000 + u64::from(partition));
     let mut lives = 0;
     loop {
         lives += 1;
@@ -28,7 +28,7 @@ pub async fn run(
         let mut producer = producer(&client, &format!("copier-{partition}")).await?;
         let from = position(&client, partition).await?;
         let mut reader = client.reader(ACCOUNTS, partition, Start::Offset(from));
-        if life(&mut reader, &mut producer, partition, &mut end, &mut dice).await? {
+        if life(&mut reader, &mut producer, partition, &mut end, &mut rng).await? {
             producer.close().await;
             return Ok(lives);
         }
@@ -41,7 +41,7 @@ async fn life(
     producer: &mut TransactionalProducer,
     partition: u32,
     end: &mut watch::Receiver<Option<Vec<i64>>>,
-    dice: &mut Dice,
+    rng: &mut Rng,
 ) -> Result<bool> {
     loop {
         let known = end.borrow().as_ref().map(|ends| ends[partition as usize]);
@@ -69,7 +69,7 @@ async fn life(
             metadata: String::new(),
         };
         let pending = transaction.commit_offsets_of(GROUP, vec![done]).await;
-        if dice.one_in(DEATH) || pending.is_err() || transaction.commit().await.is_err() {
+        if rng.one_in(DEATH) || pending.is_err() || transaction.commit().await.is_err() {
             return Ok(false);
         }
     }

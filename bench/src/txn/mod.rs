@@ -15,6 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use esker_client::{Client, ClientConfig, ReaderConfig, Start, TransactionConfig, TransactionalProducer, Trust};
 use esker_replay::Bucket;
 use esker_types::ByteCount;
+use esker_types::random::Rng;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -23,7 +24,6 @@ use tokio::time::{Instant, sleep};
 pub use self::judge::Verdict;
 use self::judge::{Records, Tellers};
 use crate::cluster::{Cluster, Spec};
-use crate::dice::Dice;
 use crate::record;
 
 const ACCOUNTS: &str = "accounts";
@@ -93,8 +93,8 @@ pub async fn run(setup: Setup) -> Result<Report> {
         copying.spawn(copier::run(client.clone(), setup.clone(), partition, until.clone()));
     }
 
-    let mut dice = Dice::new(setup.seed, u64::MAX);
-    let hits = faults::run(&mut cluster, &mut dice, Instant::now() + setup.time).await?;
+    let mut rng = Rng::stream(setup.seed, u64::MAX);
+    let hits = faults::run(&mut cluster, &mut rng, Instant::now() + setup.time).await?;
     stop.send_replace(true);
     let tellers: Tellers = all(&mut telling).await.context("a teller")?.into_iter().collect();
     let healed = Instant::now();

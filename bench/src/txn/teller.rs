@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use esker_client::{Client, Record, TransactionError, TransactionalProducer};
+use esker_types::random::Rng;
 use tokio::sync::watch;
 
 use super::judge::{End, Told};
 use super::{ACCOUNTS, Setup, producer};
-use crate::dice::Dice;
 use crate::record;
 
 /// One transaction in so many is taken back on purpose, is dropped, or is left open for longer than it may be.
@@ -18,7 +18,7 @@ const FORGOTTEN: u64 = 400;
 
 pub async fn run(client: Client, setup: Setup, number: u64, stopped: watch::Receiver<bool>) -> Result<Vec<Told>> {
     let name = format!("teller-{number}");
-    let mut dice = Dice::new(setup.seed, number);
+    let mut rng = Rng::stream(setup.seed, number);
     let mut told = Vec::new();
     let mut mine: Option<TransactionalProducer> = None;
     while !*stopped.borrow() {
@@ -26,13 +26,13 @@ pub async fn run(client: Client, setup: Setup, number: u64, stopped: watch::Rece
             Some(producer) => producer,
             None => producer(&client, &name).await?,
         };
-        let first = dice.below(setup.partitions.into());
-        let count = 1 + dice.below(setup.partitions.into());
+        let first = rng.below(setup.partitions.into());
+        let count = 1 + rng.below(setup.partitions.into());
         let partitions: Vec<u32> =
             (first..first + count).map(|p| u32::try_from(p).unwrap_or(0) % setup.partitions).collect();
         let mut value = Vec::new();
         record::fill(&mut value, number, told.len() as u64, setup.record_bytes);
-        let (end, usable) = transaction(&mut producer, &partitions, &value, &mut dice).await;
+        let (end, usable) = transaction(&mut producer, &partitions, &value, &mut rng).await;
         told.push(Told { partitions, end });
         if usable {
             mine = Some(producer);
@@ -49,7 +49,7 @@ async fn transaction(
     producer: &mut TransactionalProducer,
     partitions: &[u32],
     value: &[u8],
-    dice: &mut Dice,
+    rng: &mut Rng,
 ) -> (End, bool) {
     let transaction = match producer.begin().await {
         Ok(transaction) => transaction,
@@ -60,13 +60,13 @@ async fn transaction(
         // A record that fails shows at the end of its transaction.
         drop(transaction.send(ACCOUNTS, Some(*partition), Record::value(value.to_vec())).await);
     }
-    if dice.one_in(DROPPED) {
+    if rng.one_in(DROPPED) {
         return (End::TakenBack, true);
     }
-    if dice.one_in(FORGOTTEN) {
+    if rng.one_in(FORGOTTEN) {
         tokio::time::sleep(super::TIMEOUT + Duration::from_secs(3)).await;
     }
-    let (commit, ended) = match dice.one_in(ABORTED) {
+    let (commit, ended) = match rng.one_in(ABORTED) {
         true => (false, transaction.abort().await),
         false => (true, transaction.commit().await),
     };

@@ -7,6 +7,7 @@ use esker_cache_core::manifest::{Edit, LeafEntry, Page, PageNames, PageRef, edit
 use esker_cache_core::object::{Encoder, EncoderOptions, Identity, SegmentFacts};
 use esker_metadata_core::RootPlace;
 use esker_types::entry::{CHAIN_START, NO_SNAPSHOT};
+use esker_types::random::Rng;
 use esker_types::{
     ClusterId, Entry, EntryHeader, EntryKind, Epoch, ID_INCARNATION_SHIFT, ObjectKey, PartitionId, Quorum, SegmentId,
     WallMs, checksum,
@@ -24,13 +25,10 @@ pub struct MadeSegment {
 
 /// Payload bytes that a compressor can shorten to about half, or not at all.
 pub fn payload(length: usize, seed: u64, compressible: bool) -> Vec<u8> {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
+    let mut rng = Rng::new(seed);
     let mut bytes = Vec::with_capacity(length + 16);
     while bytes.len() < length {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        bytes.extend_from_slice(&state.to_le_bytes());
+        bytes.extend_from_slice(&rng.u64().to_le_bytes());
         if compressible {
             bytes.extend_from_slice(b"field=00");
         }

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use esker_types::backoff;
+use esker_types::random::Rng;
 
 const FIRST: Duration = Duration::from_millis(20);
 const LONGEST: Duration = Duration::from_secs(1);
@@ -9,12 +10,12 @@ const LONGEST: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Backoff {
     delays: backoff::Backoff,
-    jitter: u64,
+    jitter: Rng,
 }
 
 impl Backoff {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { delays: backoff::Backoff::new(FIRST, LONGEST), jitter: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1 }
+        Self { delays: backoff::Backoff::new(FIRST, LONGEST), jitter: Rng::new(seed) }
     }
 
     /// Of the next wait, at most.
@@ -23,10 +24,7 @@ impl Backoff {
     }
 
     pub(crate) fn take(&mut self) -> Duration {
-        self.jitter ^= self.jitter << 13;
-        self.jitter ^= self.jitter >> 7;
-        self.jitter ^= self.jitter << 17;
-        backoff::jittered(self.delays.take(), self.jitter)
+        backoff::jittered(self.delays.take(), self.jitter.u64())
     }
 
     pub(crate) async fn wait(&mut self) {

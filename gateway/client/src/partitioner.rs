@@ -1,6 +1,8 @@
 //! Which partition a record goes to: Kafka's murmur2 over the key, so that all clients agree; without a key, one
 //! partition for a while and then another, so that batches fill.
 
+use esker_types::random::Rng;
+
 /// The partition of `key` among `partitions`, as the Java client's default partitioner has it.
 ///
 /// # Panics
@@ -33,12 +35,12 @@ fn murmur2(data: &[u8]) -> u32 {
 pub(crate) struct Sticky {
     partition: u32,
     bytes: usize,
-    state: u64,
+    rng: Rng,
 }
 
 impl Sticky {
     pub(crate) fn new(seed: u64, partitions: u32) -> Self {
-        let mut sticky = Self { partition: 0, bytes: 0, state: seed | 1 };
+        let mut sticky = Self { partition: 0, bytes: 0, rng: Rng::new(seed) };
         sticky.turn(partitions);
         sticky
     }
@@ -53,10 +55,7 @@ impl Sticky {
 
     /// Another partition, if there is one.
     fn turn(&mut self, partitions: u32) {
-        self.state ^= self.state << 13;
-        self.state ^= self.state >> 7;
-        self.state ^= self.state << 17;
-        let next = (self.state >> 33) as u32 % partitions;
+        let next = self.rng.below(partitions.into()) as u32;
         self.partition = if next == self.partition { (next + 1) % partitions } else { next };
         self.bytes = 0;
     }

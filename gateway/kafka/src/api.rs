@@ -57,7 +57,7 @@ macro_rules! apis {
             }
 
             #[cfg(test)]
-            pub(crate) fn sample(api: Api, random: &mut crate::tests::Random, form: Form) -> Self {
+            pub(crate) fn sample(api: Api, random: &mut esker_types::random::Rng, form: Form) -> Self {
                 match api { $(Api::$name => Self::$name(crate::tests::Sample::sample(random, form)),)* }
             }
 
@@ -81,7 +81,7 @@ macro_rules! apis {
             }
 
             #[cfg(test)]
-            pub(crate) fn sample(api: Api, random: &mut crate::tests::Random, form: Form) -> Self {
+            pub(crate) fn sample(api: Api, random: &mut esker_types::random::Rng, form: Form) -> Self {
                 match api { $(Api::$name => Self::$name(crate::tests::Sample::sample(random, form)),)* }
             }
         }

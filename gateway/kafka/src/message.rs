@@ -94,7 +94,7 @@ macro_rules! structs {
 
         #[cfg(test)]
         impl $crate::tests::Sample for $name {
-            fn sample(random: &mut $crate::tests::Random, form: $crate::field::Form) -> Self {
+            fn sample(random: &mut esker_types::random::Rng, form: $crate::field::Form) -> Self {
                 #[allow(unused_mut, reason = "a structure may have no fields")]
                 let mut out = Self::default();
                 $(

@@ -16,16 +16,17 @@ use esker_kafka::{
     list_offsets, list_partition_reassignments, metadata, offset_commit, offset_delete, offset_fetch,
     offset_for_leader_epoch, sync_group,
 };
+use esker_types::random::Rng;
 use esker_types::{Interval, Quorum};
 use esker_wire::batch::Compression;
 
-use self::mutate::{Random, mutate};
+use self::mutate::mutate;
 use crate::kafka_client::{Kafka, batch, fetch_of, produce_of, values};
 use crate::world::World;
 use crate::{kafka_rights_fuzz, kafka_share_client, kafka_transactions_fuzz};
 
 #[path = "../../kafka/src/tests/mutate.rs"]
-pub mod mutate;
+mod mutate;
 
 /// Inputs between two looks at a client that behaves.
 const ROUND: u64 = 100;
@@ -33,7 +34,7 @@ const ROUND: u64 = 100;
 const SOUND: &str = "sound";
 
 /// Like one of a client that knows what is there: three topics, three groups.
-fn valid(api: Api, version: i16, random: &mut Random) -> Request {
+fn valid(api: Api, version: i16, random: &mut Rng) -> Request {
     let topic = random.pick(&["t0", "t1", "t2"]).to_owned();
     let group = random.pick(&["g0", "g1", "g2"]).to_owned();
     let member = random.pick(&["", "m0", "m1"]).to_owned();
@@ -248,7 +249,7 @@ fn is_costly(bytes: &[u8]) -> bool {
 }
 
 /// Sends it, and looks at what comes back. True: an answer, or none to a request that wants none.
-async fn try_one(world: &World, random: &mut Random) -> bool {
+async fn try_one(world: &World, random: &mut Rng) -> bool {
     let api = random.pick(Api::ALL);
     let (min, max) = api.versions();
     let version = min + random.below((max - min + 1) as u64) as i16;
@@ -323,7 +324,7 @@ async fn changed_requests_hurt_nobody_else() {
             assert_eq!(values(&neighbour.fetch_one(SOUND, 0, stored).await.records).len(), 1, "before input {seed}");
             stored += 1;
         }
-        let mut random = Random::new(seed);
+        let mut random = Rng::new(seed);
         answered += u64::from(try_one(&world, &mut random).await);
         let panicked = panics().load(Ordering::SeqCst) - panics_before;
         assert_eq!(panicked, 0, "something panicked at or before input {seed}");

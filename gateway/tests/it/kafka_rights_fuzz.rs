@@ -5,11 +5,10 @@ use esker_kafka::{
     Api, Request, alter_client_quotas, alter_user_scram_credentials, create_acls, delete_acls, describe_acls,
     describe_client_quotas, describe_user_scram_credentials, sasl_authenticate, sasl_handshake,
 };
-
-use crate::kafka_fuzz::mutate::Random;
+use esker_types::random::Rng;
 
 /// None: it is about something else.
-pub fn valid(api: Api, name: String, random: &mut Random) -> Option<Request> {
+pub fn valid(api: Api, name: String, random: &mut Rng) -> Option<Request> {
     let code = random.pick(&[1, 2, 3, 3, 4, 7]);
     Some(match api {
         Api::SaslHandshake => Request::SaslHandshake(sasl_handshake::Request { mechanism: "PLAIN".to_owned() }),

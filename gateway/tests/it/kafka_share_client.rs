@@ -5,8 +5,7 @@ use esker_kafka::{
     Api, Request, Uuid, alter_share_group_offsets, delete_share_group_offsets, describe_share_group_offsets,
     share_acknowledge, share_fetch, share_group_describe, share_group_heartbeat,
 };
-
-use crate::kafka_fuzz::mutate::Random;
+use esker_types::random::Rng;
 
 pub const ACCEPT: i8 = 1;
 pub const RELEASE: i8 = 2;
@@ -70,7 +69,7 @@ pub fn delete_offsets(group: &str, topic: &str) -> Request {
 }
 
 /// A starting point for the fuzzer.
-pub fn valid(api: Api, topic: String, group: String, member: String, random: &mut Random) -> Request {
+pub fn valid(api: Api, topic: String, group: String, member: String, random: &mut Rng) -> Request {
     let (group, epoch, offset) = (format!("share-{group}"), random.pick(&[0, 0, 1, -1]), random.below(30) as i64 - 3);
     let acks = [(offset, offset + 2, random.pick(&[ACCEPT, RELEASE, REJECT, RENEW]))];
     let topics = listed(Uuid::default(), 0, &acks[..random.below(2) as usize]);

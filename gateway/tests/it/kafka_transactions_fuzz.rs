@@ -4,11 +4,10 @@ use esker_kafka::{
     Api, Request, add_offsets_to_txn, add_partitions_to_txn, describe_producers, describe_transactions, end_txn,
     list_transactions, txn_offset_commit, write_txn_markers,
 };
-
-use crate::kafka_fuzz::mutate::Random;
+use esker_types::random::Rng;
 
 /// None: it is about something else.
-pub fn valid(api: Api, topic: String, group: String, offset: i64, random: &mut Random) -> Option<Request> {
+pub fn valid(api: Api, topic: String, group: String, offset: i64, random: &mut Rng) -> Option<Request> {
     let id = random.pick(&["x0", "x1"]).to_owned();
     let (producer_id, producer_epoch) = (random.below(4) as i64, random.pick(&[0, 0, 1, 2]));
     let partitions = vec![0, 1];

@@ -12,10 +12,10 @@ use esker_kafka::{
 };
 use esker_metadata_core::rights::{Acl, CLUSTER_NAME, Caller, Operation, Pattern, Permission, ResourceKind};
 use esker_metadata_core::{AlterUser, Command, CreateAcl, CreateTopic, Groups, State};
+use esker_types::random::Rng;
 use esker_types::{Quorum, TopicId};
 
 use crate::kafka_client::fetch_of;
-use crate::kafka_fuzz::mutate::Random;
 use crate::kafka_login::{log_in, user};
 use crate::world::{World, within};
 
@@ -72,7 +72,7 @@ async fn populated() -> World {
     world
 }
 
-async fn native_request(admin: &Admin, random: &mut Random) -> String {
+async fn native_request(admin: &Admin, random: &mut Rng) -> String {
     let (name, user) = (random.pick(&NAMES), random.pick(&USERS));
     match random.below(20) {
         0 => format!("{:?}", admin.create_topic(name, 1, &[]).await),
@@ -113,7 +113,7 @@ async fn native_request(admin: &Admin, random: &mut Random) -> String {
 }
 
 /// With its API version.
-fn kafka_request(random: &mut Random) -> (i16, Request) {
+fn kafka_request(random: &mut Rng) -> (i16, Request) {
     let (name, topic_id) = (random.pick(&NAMES).to_owned(), Uuid(HIDDEN_ID));
     match random.below(13) {
         0 => (12, Request::Metadata(metadata::Request { topics: None, ..Default::default() })),
@@ -227,7 +227,7 @@ fn outside_access(state: &State) -> BTreeSet<(&'static str, Operation, &'static 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_request_of_a_tenant_admin_reaches_outside_the_tenant() {
     for seed in 1..=4 {
-        let (world, mut random) = (populated().await, Random::new(seed));
+        let (world, mut random) = (populated().await, Rng::new(seed));
         let login = Login { user: "ann".to_owned(), password: "password".to_owned() };
         let client = within(Client::connect_as(world.client_config(&["gateway-1"]), login)).await.expect("connects");
         let (admin, mut kafka) = (client.admin(), log_in(&world, "ann", "password").await);

@@ -1,5 +1,5 @@
 //! Words that every part of Esker shares: ids, epochs, units, the entry header, the frame codec, the error
-//! table and the safety switches. No IO, no clock, no randomness, no async.
+//! table and the safety switches. No IO, no clock, no entropy, no async.
 
 pub mod about;
 pub mod backoff;
@@ -17,6 +17,7 @@ pub mod moves;
 pub mod object;
 pub mod opcode;
 pub mod points;
+pub mod random;
 pub mod rate;
 pub mod rules;
 pub mod segment;

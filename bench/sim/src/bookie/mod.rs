@@ -17,13 +17,13 @@ use esker_bookie_core::wire::{
     self, AddStatus, AddStatusKind, FenceItem, FenceRequest, FenceVerdict, Read, ReadStatus,
 };
 use esker_gateway_core::partition::EntriesRead;
+use esker_types::random::Rng;
 use esker_types::{BookieId, BootId, EntryHeader, Epoch, InstanceId, Member, Offset, PartitionId, Rules, SegmentId};
 
 use crate::disk::{Disk, DiskError, PowerCut};
 use crate::metadata::Asker;
 use crate::network::Node;
 use crate::plan::Fault;
-use crate::rng::Rng;
 use crate::sometimes::Case;
 use crate::world::{Message, Pause, What, World};
 
@@ -114,7 +114,7 @@ impl<R: Rules> Bookie<R> {
 impl<R: Rules> World<R> {
     pub fn crash_bookie(&mut self, b: usize, how: Option<PowerCut>) {
         let now = self.queue.now();
-        let how = how.unwrap_or_else(|| *self.rng.pick(&[PowerCut::ProcessOnly, PowerCut::AllLost, PowerCut::Random]));
+        let how = how.unwrap_or_else(|| self.rng.pick(&[PowerCut::ProcessOnly, PowerCut::AllLost, PowerCut::Random]));
         self.trace.note(now, &[0xdeab, b as u64], || format!("bookie {b} crashes, {how:?}"));
         self.cases.hit(Case::BookieCrash);
         let bookie = &mut self.bookies[b];

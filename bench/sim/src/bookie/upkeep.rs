@@ -135,7 +135,7 @@ impl<R: Rules> World<R> {
         if uses.len() < 2 || !self.rng.chance(400) {
             return;
         }
-        let FileUse { id, .. } = *self.rng.pick(&uses);
+        let FileUse { id, .. } = self.rng.pick(&uses);
         let mut complete = true;
         let mut copied = false;
         for (segment, _) in self.segments_in(b, id.seq) {

@@ -5,13 +5,13 @@ mod producer;
 mod reader;
 
 use esker_types::Rules;
+use esker_types::random::Rng;
 
 pub use producer::{Pending, Producer, values};
 pub use reader::{Fetched, PendingFetch, Reader, checked_records_of, record_value, records_of};
 
 use crate::expiry;
 use crate::network::Node;
-use crate::rng::Rng;
 use crate::sometimes::Case;
 use crate::world::{Message, What, World};
 

@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 
 use esker_types::PartitionId;
+use esker_types::random::Rng;
 use esker_wire::batch::{Batch, BatchBuilder, Compression, ProducerStamp};
 
 use crate::oracle::{self, PLAIN_FROM, Value};
-use crate::rng::Rng;
 
 /// One batch on the way.
 #[derive(Clone, Debug)]

@@ -183,7 +183,7 @@ impl<R: Rules> World<R> {
         let tag = FETCH_TAGS + hosted.fetches;
         hosted.reads.insert(tag, fetch);
         let asker = Asker { gateway: g, life: hosted.life, partition, tag };
-        let member = *self.rng.pick(&place.copies);
+        let member = self.rng.pick(&place.copies);
         let Some(b) = self.bookie_of(member) else { return };
         let (segment, from, to) = (place.stored, place.from_entry, place.entries);
         let message = Message::Read { asker, member, segment, from, to, bytes_max: 1 << 20 };

@@ -1,10 +1,10 @@
 //! A client of a machine: it has facts written down, and asks for them again and again.
 
+use esker_types::random::Rng;
 use esker_types::{PartitionId, Rules};
 
 use super::{Question, Told};
 use crate::network::Node;
-use crate::rng::Rng;
 use crate::sometimes::Case;
 use crate::transactions::TELLERS;
 use crate::world::{Message, What, World};
@@ -61,7 +61,7 @@ impl Asker {
     /// What it wants to know next: mostly something new, sometimes what it has heard before.
     fn question(&mut self, rng: &mut Rng) -> Option<Question> {
         if self.asks.is_none() && !self.is_done() {
-            let old = (!self.kept.is_empty()).then(|| *rng.pick(&self.kept));
+            let old = (!self.kept.is_empty()).then(|| rng.pick(&self.kept));
             self.asks = Some(match (old, self.check.last()) {
                 (Some(fact), _) if rng.chance(300) => Question::Recall(fact),
                 (Some(fact), _) if rng.chance(300) => Question::Keep(fact),

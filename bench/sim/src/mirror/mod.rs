@@ -11,11 +11,11 @@ use std::time::Duration;
 use esker_gateway_core::groups::{clamp_mirrored, may_mirror};
 use esker_gateway_core::mirror::{Drain, Ends};
 use esker_metadata_core::mirror::{MirrorChange, MirrorSource, MirrorState, SetMirror};
+use esker_types::random::Rng;
 use esker_types::{Offset, Rules};
 
 use self::source::Source;
 use self::writer::{Request, Writer};
-use crate::rng::Rng;
 use crate::sometimes::Case;
 use crate::world::{What, World};
 

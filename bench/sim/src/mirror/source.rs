@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use esker_gateway_core::mirror::SourceLog;
 use esker_types::Offset;
+use esker_types::random::Rng;
 use esker_wire::batch::{Batch, BatchBuilder, Compression, Marker, ProducerStamp};
 
 use crate::oracle::{self, PLAIN_FROM, Value};
-use crate::rng::Rng;
 
 /// The same ids as the target's producers have.
 const IDEMPOTENT: [i64; 3] = [1, 2, 502];
@@ -64,15 +64,15 @@ pub struct Source {
 impl Source {
     pub fn new(rng: &mut Rng) -> Self {
         let is_unclean = rng.chance(300);
-        let start = if is_unclean { 0 } else { *rng.pick(&[0, 0, 7, 5_000_000_000]) };
+        let start = if is_unclean { 0 } else { rng.pick(&[0, 0, 7, 5_000_000_000]) };
         Self { log_start: start, end: start, is_unclean, ..Self::default() }
     }
 
     /// One event at the source.
     pub fn step(&mut self, rng: &mut Rng) {
         match rng.below(16) {
-            0..=4 => self.write(*rng.pick(&IDEMPOTENT), rng),
-            5..=8 => self.write(*rng.pick(&TRANSACTIONAL), rng),
+            0..=4 => self.write(rng.pick(&IDEMPOTENT), rng),
+            5..=8 => self.write(rng.pick(&TRANSACTIONAL), rng),
             9..=11 => self.end_transaction(rng),
             12 => self.epoch += 1,
             _ if self.is_unclean => self.truncate(rng),

@@ -28,7 +28,7 @@ impl<R: Rules> World<R> {
         self.cases.hit(Case::BitFlip);
         // The newest file has what is still being written; damage there decides recoveries.
         let newest = self.rng.chance(600).then(|| files[files.len() - 1]);
-        let (file, len) = newest.unwrap_or_else(|| *self.rng.pick(&files));
+        let (file, len) = newest.unwrap_or_else(|| self.rng.pick(&files));
         // Most of a file is empty: aim where the bytes are.
         let used = self.bookies[b].disk.bytes(file).iter().rposition(|byte| *byte != 0).unwrap_or(len - 1) + 1;
         for _ in 0..self.rng.range(1, 6) {

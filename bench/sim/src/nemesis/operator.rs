@@ -18,7 +18,7 @@ impl<R: Rules> World<R> {
         if self.partitions.is_empty() || !self.operator.chance(400) {
             return;
         }
-        let partition = *self.operator.pick(&self.partitions);
+        let partition = self.operator.pick(&self.partitions);
         self.force_close(partition);
     }
 

@@ -12,7 +12,7 @@ use crate::world::{What, World};
 
 impl<R: Rules> World<R> {
     pub(super) fn some_partition(&mut self) -> Option<PartitionId> {
-        (!self.partitions.is_empty()).then(|| *self.rng.pick(&self.partitions))
+        (!self.partitions.is_empty()).then(|| self.rng.pick(&self.partitions))
     }
 
     /// Takes the partition away from an owner that may well be alive.
@@ -48,7 +48,7 @@ impl<R: Rules> World<R> {
         if live.is_empty() {
             return;
         }
-        let session = *self.rng.pick(&live);
+        let session = self.rng.pick(&live);
         let command = Command::Assign(Assign { partition, expect_epoch: record.epoch, session });
         let delay = self.rng.latency_ns(self.plan.metadata_us);
         // Two controllers may race: the command is applied later than it was decided.
@@ -63,7 +63,7 @@ impl<R: Rules> World<R> {
         if others.is_empty() || !self.gateways[g].alive || self.gateways[g].pause.on != 0 {
             return;
         }
-        let to = *self.rng.pick(&others);
+        let to = self.rng.pick(&others);
         self.partition_event(g, partition, Event::MoveTo { to });
     }
 

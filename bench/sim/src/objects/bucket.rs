@@ -6,9 +6,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use esker_types::Time;
+use esker_types::random::Rng;
 
 use crate::plan::{Fault, Faults};
-use crate::rng::Rng;
 
 /// One object as it stands there.
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ pub struct Bucket {
 
 impl Bucket {
     pub fn new(faults: Faults, late_ms: i64, rng: &mut Rng) -> Self {
-        let rate = |on: bool, rates: [u64; 3], rng: &mut Rng| if on { *rng.pick(&rates) } else { 0 };
+        let rate = |on: bool, rates: [u64; 3], rng: &mut Rng| if on { rng.pick(&rates) } else { 0 };
         Self {
             unknown: rate(faults.has(Fault::StoreUnknown), [30, 100, 300], rng),
             damage: rate(faults.has(Fault::StoreDamage), [20, 60, 200], rng),

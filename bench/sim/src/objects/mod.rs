@@ -16,11 +16,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use esker_cache_core::manifest::Page;
 use esker_cache_core::steps::{Policy, Sharing};
+use esker_types::random::Rng;
 use esker_types::{ObjectKey, PageKey, PartitionId, Rules, SegmentId};
 
 use crate::metadata::WALL_START_MS;
 use crate::plan::Plan;
-use crate::rng::Rng;
 use crate::world::World;
 
 pub use bucket::{Bucket, Late};

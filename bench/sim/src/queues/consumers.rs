@@ -52,7 +52,7 @@ impl<R: Rules> World<R> {
         let (subscription, consumer) = (SUBSCRIPTION.into(), &mut self.consumers[at]);
         let (member, session, records) = (consumer.member.clone(), consumer.session, consumer.prefetch);
         if self.has_faults && self.rng.chance(30) {
-            let leases = *self.rng.pick(&[Leaving::Release, Leaving::Nack, Leaving::Lost]);
+            let leases = self.rng.pick(&[Leaving::Release, Leaving::Nack, Leaving::Lost]);
             (consumer.is_joined, consumer.is_waiting) = (false, false);
             self.send(Request::Leave { subscription, member, session, leases }, Asked::Nothing);
             if self.rng.chance(500) {
@@ -70,7 +70,7 @@ impl<R: Rules> World<R> {
         } else if !consumer.records.is_empty() {
             self.process(at);
         } else if self.plan.pulls && !consumer.is_waiting {
-            let (bytes, strict) = (*self.rng.pick(&[1, 1 << 20]), self.rng.chance(500));
+            let (bytes, strict) = (self.rng.pick(&[1, 1 << 20]), self.rng.chance(500));
             self.send(Request::Acquire(Acquire { subscription, member, records, bytes, strict }), Asked::Acquire(at));
             return !self.consumers[at].records.is_empty();
         } else {

@@ -55,7 +55,7 @@ impl<R: Rules> World<R> {
                 self.targets.producer_ids += 1;
                 let (partition, producer) = (PartitionId(purpose as u64), ProducerId(self.targets.producer_ids));
                 let target =
-                    Target { partition, producer, batch_bytes_max: *self.rng.pick(&[600, 1 << 20]), needs_key: false };
+                    Target { partition, producer, batch_bytes_max: self.rng.pick(&[600, 1 << 20]), needs_key: false };
                 Request::Routed { job, target: (!fails).then_some(target).ok_or_else(injected) }
             }
             Event::Forward { job, purpose, batch, .. } => {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use esker_gateway_core::queue::{Chunk, LogBounds, Read};
+use esker_types::random::Rng;
 use esker_types::transactions::Aborted;
 use esker_types::{Offset, ProducerId};
 use esker_wire::batch::{Batch, BatchBuilder, Compression, DecodeLimits, Header, Left, Marker, ProducerStamp};
 
 use super::timers::Timer;
-use crate::rng::Rng;
 
 const PRODUCER: ProducerId = ProducerId(7);
 

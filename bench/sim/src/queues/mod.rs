@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use esker_gateway_core::queue::{
     Config, Filter, Limits, Mode, Request, Settings, SubscriptionSpec, TimerSettings, retention_limit,
 };
+use esker_types::random::Rng;
 use esker_types::{Offset, Rules};
 
 use self::consumers::Consumer;
@@ -23,7 +24,6 @@ use self::deliveries::Deliveries;
 use self::dispatcher::Targets;
 use self::host::{Asked, Failure, Host};
 use self::log::DataLog;
-use crate::rng::Rng;
 
 /// The wall clock at the start of a run, in milliseconds.
 const EPOCH_MS: i64 = 1_700_000_000_000;
@@ -103,38 +103,38 @@ pub fn run<R: Rules>(seed: u64) -> Report {
 impl Plan {
     fn new(rng: &mut Rng, has_timers: bool) -> Self {
         let mode =
-            *rng.pick(&[Mode::Shared, Mode::Shared, Mode::Key, Mode::Key, Mode::Key, Mode::Failover, Mode::Exclusive]);
+            rng.pick(&[Mode::Shared, Mode::Shared, Mode::Key, Mode::Key, Mode::Key, Mode::Failover, Mode::Exclusive]);
         let settings = Settings {
             mode,
             filter: rng.chance(200).then(|| Filter::parse("tag in (a, b)").expect("a valid filter").into()),
             read_committed: rng.chance(700),
-            delivery_limit: *rng.pick(&[2, 4, 50]),
-            backoff_ms: *rng.pick(&[0, 10]),
+            delivery_limit: rng.pick(&[2, 4, 50]),
+            backoff_ms: rng.pick(&[0, 10]),
             backoff_max_ms: 100,
-            lease_ms: *rng.pick(&[100, 400]),
-            in_flight_max: *rng.pick(&[4, 12, 1_000]),
-            key_in_flight_max: *rng.pick(&[1, 3]),
+            lease_ms: rng.pick(&[100, 400]),
+            in_flight_max: rng.pick(&[4, 12, 1_000]),
+            key_in_flight_max: rng.pick(&[1, 3]),
             dead_letter_copy: rng.chance(800),
             ..Settings::native("orders")
         };
         let limits = Limits {
-            waiting: if has_timers { 1_000 } else { *rng.pick(&[8, 1_000]) },
-            blocked_keys: *rng.pick(&[2, 1_000]),
-            read_ahead_bytes: *rng.pick(&[1, 2_000, 1 << 20]),
-            pass_offsets: *rng.pick(&[3, 1_000]),
-            fast_records: *rng.pick(&[1, 256]),
+            waiting: if has_timers { 1_000 } else { rng.pick(&[8, 1_000]) },
+            blocked_keys: rng.pick(&[2, 1_000]),
+            read_ahead_bytes: rng.pick(&[1, 2_000, 1 << 20]),
+            pass_offsets: rng.pick(&[3, 1_000]),
+            fast_records: rng.pick(&[1, 256]),
             forward_records: rng.range(1, 4),
-            resident_timers: *rng.pick(&[6, 6, 1_000]),
+            resident_timers: rng.pick(&[6, 6, 1_000]),
             block_timers: 2,
-            decisions: *rng.pick(&[5, 1_000]),
-            snapshot_bytes: *rng.pick(&[200, 1 << 20]),
+            decisions: rng.pick(&[5, 1_000]),
+            snapshot_bytes: rng.pick(&[200, 1 << 20]),
             ..Limits::default()
         };
         Self {
             settings: (!has_timers).then_some(settings),
             limits,
             pulls: rng.chance(400),
-            keys: *rng.pick(&[2, 5, 30]),
+            keys: rng.pick(&[2, 5, 30]),
             has_stuck_key: !has_timers && mode == Mode::Key && rng.chance(400),
             loses_state: rng.chance(200),
             deletes: rng.chance(400),

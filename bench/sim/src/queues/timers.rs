@@ -36,9 +36,9 @@ impl Timer {
 
 impl<R: Rules> World<R> {
     pub(super) fn new_timer(&mut self) -> Timer {
-        let horizon = *self.rng.pick(&[100, 1_000, 15_000, 200_000]);
+        let horizon = self.rng.pick(&[100, 1_000, 15_000, 200_000]);
         let due = self.wall() + self.rng.below(horizon).cast_signed();
-        let reach = *self.rng.pick(&[6, 60]);
+        let reach = self.rng.pick(&[6, 60]);
         let earlier = self.log.end - self.rng.range(1, reach).cast_signed();
         match self.rng.below(20) {
             0 => Timer::Invalid,

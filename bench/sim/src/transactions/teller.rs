@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use esker_gateway_core::transactions::{End, Identity, Init, Join, Request};
+use esker_types::random::Rng;
 use esker_types::{PartitionId, ProducerId};
 use esker_wire::batch::{Batch, BatchBuilder, Compression, ProducerStamp};
 
 use crate::oracle::{self, Value};
-use crate::rng::Rng;
 
 /// Numbers of tellers in the values of records.
 const NUMBERS: u32 = 5_000;
@@ -65,7 +65,7 @@ impl Teller {
             number: NUMBERS + index as u32,
             modern: rng.chance(500),
             is_sure: false,
-            timeout_ms: *rng.pick(&[100, 2_000, 60_000, 60_000]),
+            timeout_ms: rng.pick(&[100, 2_000, 60_000, 60_000]),
             partitions,
             left: transactions,
             stage: Stage::Init,

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use esker_types::random::Rng;
 use esker_types::{AllRules, Epoch, PartitionId, SegmentId, checksum};
 
 use super::*;
@@ -12,20 +13,8 @@ use crate::journal::sort::{Sort, Sorted};
 use crate::testing::{CONN, IDS, MemDisk, add, entry_bytes, seg};
 use crate::wire::{AddStatusKind, FenceItem, FenceRequest, FenceVerdict, Read, ReadStatus};
 
-/// xorshift64*: enough to vary a test.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33) % n
-    }
-}
-
 struct Life {
-    random: Random,
+    random: Rng,
     disk: MemDisk,
     state: BookieState<AllRules>,
     limits: Limits,
@@ -50,7 +39,7 @@ struct Life {
 
 impl Life {
     fn new(seed: u64, rots: bool) -> Self {
-        let mut random = Random(seed * 2 + 1);
+        let mut random = Rng::new(seed);
         let limits = Limits {
             group_bytes: [1, 300, 5000][random.below(3) as usize],
             file_bytes: 4096 * (3 + random.below(6)),

@@ -11,6 +11,7 @@ use esker_cache_core::object::{Encoder, EncoderOptions, Footer, Identity, Segmen
 use esker_metadata_core::settings::Compaction;
 use esker_metadata_core::{ClosedSegment, LastClosed, PartitionInfo, PartitionRecord, VERSION_MAX};
 use esker_types::entry::{CHAIN_START, NO_SNAPSHOT};
+use esker_types::random::Rng;
 use esker_types::transactions::Aborted;
 use esker_types::*;
 use esker_wire::batch::{Batch, BatchBuilder, Compression, DecodeLimits, Left, Marker, ProducerStamp, split};
@@ -21,15 +22,6 @@ const KEYS: u64 = 12;
 const PRODUCERS: u64 = 3;
 const WANTS: Compaction =
     Compaction { dirty_ppm: 300_000, min_lag_ms: 0, max_lag_ms: 5_000, tombstones_ms: 400, segment_bytes: 3_000 };
-
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % n
-    }
-}
 
 /// What a key says, by the offset that said it.
 type Table = BTreeMap<u8, Offset>;
@@ -42,7 +34,7 @@ struct Reader {
 }
 
 struct World<R: Rules> {
-    dice: Dice,
+    dice: Rng,
     wall: i64,
     wants: Compaction,
     bucket: Bucket,
@@ -67,7 +59,7 @@ struct World<R: Rules> {
 impl<R: Rules> World<R> {
     fn new(seed: u64) -> Self {
         Self {
-            dice: Dice(seed),
+            dice: Rng::new(seed),
             wall: 1_000,
             // With the short deadline the newest segment is compacted while producers write.
             wants: Compaction { max_lag_ms: if seed.is_multiple_of(2) { WANTS.max_lag_ms } else { 150 }, ..WANTS },

@@ -2,16 +2,8 @@
 //! is his has it, and who is told that it is another's is right too.
 
 use esker_cache_core::create::*;
+use esker_types::random::Rng;
 use esker_types::{AllRules, Rule, Rules};
-
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % n
-    }
-}
 
 const WRITERS: usize = 3;
 
@@ -25,7 +17,7 @@ enum Writer {
 }
 
 struct World {
-    dice: Dice,
+    dice: Rng,
     /// Who holds the name. The first effect wins.
     there: Option<usize>,
     /// Effects of requests whose clients have given up.
@@ -35,7 +27,7 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        Self { dice: Dice(seed), there: None, late: Vec::new(), writers: [Writer::Writes; WRITERS] }
+        Self { dice: Rng::new(seed), there: None, late: Vec::new(), writers: [Writer::Writes; WRITERS] }
     }
 
     fn put(&mut self, writer: usize) -> Writer {

@@ -7,18 +7,10 @@ use std::sync::Arc;
 use esker_cache_core::object::SegmentFacts;
 use esker_cache_core::recover::{Found, Held, rebuild};
 use esker_metadata_core::*;
+use esker_types::random::Rng;
 use esker_types::*;
 
 use crate::samples::{closed_row, object_key};
-
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % n
-    }
-}
 
 const LIVES: u8 = 4;
 const QUORUM: Quorum = Quorum { write: 1, ack: 1 };
@@ -30,7 +22,7 @@ struct Backup {
 }
 
 struct World {
-    dice: Dice,
+    dice: Rng,
     incarnation: u8,
     record: PartitionRecord,
     rows: Vec<Arc<ClosedSegment>>,
@@ -49,7 +41,7 @@ impl World {
     fn new(seed: u64) -> Self {
         let record = PartitionRecord::born(PartitionId(7), TopicId([1; 16]), 0, 0);
         let (rows, objects, backups, ordinals) = Default::default();
-        let dice = Dice(seed);
+        let dice = Rng::new(seed);
         Self { dice, incarnation: 0, record, rows, objects, backups, ordinals, used_to: 0, broken: None }
     }
 

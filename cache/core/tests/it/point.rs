@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use esker_cache_core::point::{Cut, Leaders, PartitionCut, Retry, Role, Step, Trim};
 use esker_types::points::{Commits, CutReport, OpenTransaction};
+use esker_types::random::Rng;
 use esker_types::testing::{OneBroken, without};
 use esker_types::transactions::Aborted;
 use esker_types::{AllRules, Epoch, Offset, PartitionId, ProducerId, Rule, Rules};
@@ -44,7 +45,7 @@ struct Log {
 
 #[derive(Default)]
 struct World {
-    random: u64,
+    random: Rng,
     logs: [Log; DATA],
     transactions: Vec<Transaction>,
     current: [Option<usize>; PRODUCERS],
@@ -73,8 +74,7 @@ impl Log {
 
 impl World {
     fn below(&mut self, n: usize) -> usize {
-        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) as usize % n
+        self.random.index(n)
     }
 
     fn run(&mut self, steps_max: usize) {
@@ -230,7 +230,7 @@ impl World {
 }
 
 fn check<R: Rules>(seed: u64) -> Result<(), String> {
-    let mut world = World { random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15), ..World::default() };
+    let mut world = World { random: Rng::new(seed), ..World::default() };
     world.run(120);
     let acked = world.logs.each_ref().map(Log::end);
     let committed: Vec<bool> = world.transactions.iter().map(|one| one.commit == Some(true)).collect();

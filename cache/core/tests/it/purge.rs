@@ -4,6 +4,7 @@
 use esker_cache_core::manifest::PageRef;
 use esker_cache_core::steps::{Candidate, Verdict, awaits_backup, doomed, verdict};
 use esker_metadata_core::*;
+use esker_types::random::Rng;
 use esker_types::*;
 
 const GRACE_MS: i64 = 1_000;
@@ -49,12 +50,11 @@ fn run<R: Rules>(seed: u64) -> Option<usize> {
         shared: false,
     };
     let mut objects: Vec<Candidate> = (1..=TOPICS).map(|n| Candidate::Object(key(n))).collect();
-    let (mut state, mut dice) = (born(), seed);
+    let (mut state, mut dice) = (born(), Rng::new(seed));
     let mut backup = state.clone();
     for _ in 0..20 {
-        dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let (wall, topic) = (state.wall().0, TopicId([(dice >> 40) as u8 % TOPICS + 1; 16]));
-        match (dice >> 33) % 5 {
+        let (wall, topic) = (state.wall().0, TopicId([dice.below(TOPICS.into()) as u8 + 1; 16]));
+        match dice.below(5) {
             0 => _ = state.apply::<R>(wall, &[DeleteTopic { topic }.into()]),
             1 => _ = state.apply::<R>(wall + GRACE_MS, &[]),
             2 => backup = state.clone(),

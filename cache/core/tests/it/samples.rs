@@ -87,7 +87,7 @@ pub fn segment(n: u64, base_offset: Offset, payloads: &[Vec<u8>]) -> (SegmentFac
     (facts, entries)
 }
 
-/// Bytes that no compressor makes shorter, the same ones every time.
+/// Incompressible bytes. `golden.hex` contains them, so the formula cannot change.
 pub fn noise(len: usize, mut seed: u64) -> Vec<u8> {
     let mut out = Vec::with_capacity(len + 8);
     while out.len() < len {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use esker_cache_core::manifest::*;
 use esker_cache_core::steps::*;
 use esker_metadata_core::*;
+use esker_types::random::Rng;
 use esker_types::*;
 
 use crate::samples::CLUSTER;
@@ -21,20 +22,6 @@ const GRACE_MS: i64 = 500;
 const SWEEP_AGE_MS: u64 = 3_000;
 /// A command that is not applied by then never is.
 const LATEST_MS: i64 = 1_000;
-
-struct Dice(u64);
-
-impl Dice {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        self.0 >> 33
-    }
-
-    /// True once in `n`.
-    fn once_in(&mut self, n: u64) -> bool {
-        self.next().is_multiple_of(n)
-    }
-}
 
 /// What a name in the bucket stands for.
 #[derive(Clone)]
@@ -51,7 +38,7 @@ struct Reader {
 }
 
 struct World<R> {
-    dice: Dice,
+    dice: Rng,
     faults: bool,
     state: State,
     wall: i64,
@@ -98,7 +85,7 @@ fn member() -> Member {
 impl<R: Rules> World<R> {
     fn new(seed: u64) -> Self {
         let mut world = Self {
-            dice: Dice(seed),
+            dice: Rng::new(seed),
             faults: true,
             state: State::default(),
             wall: 1_000_000,
@@ -222,28 +209,28 @@ impl<R: Rules> World<R> {
     }
 
     fn tick(&mut self) {
-        self.wall += 1 + (self.dice.next() % 40) as i64;
+        self.wall += 1 + self.dice.below(40) as i64;
         let (due, rest) = std::mem::take(&mut self.late).into_iter().partition(|(at, _)| *at <= self.wall);
         self.late = rest;
         let due: Vec<(i64, Command)> = due;
         due.into_iter().for_each(|(_, command)| drop(self.apply(command)));
-        if self.dice.once_in(6) && self.faults {
+        if self.dice.one_in(6) && self.faults {
             self.roll();
         }
-        if self.dice.once_in(60) && self.faults {
+        if self.dice.one_in(60) && self.faults {
             self.new_owner();
         }
-        if self.dice.once_in(15)
+        if self.dice.one_in(15)
             && let Some(root) = self.info().record.root.clone()
         {
             let until = self.wall + GRACE_MS - 100;
             self.readers.push(Reader { root, from: self.info().record.log_start, until });
         }
         self.step();
-        if self.dice.once_in(30) {
+        if self.dice.one_in(30) {
             self.copy_metadata();
         }
-        if self.dice.once_in(40) {
+        if self.dice.one_in(40) {
             self.sweep();
         }
         self.check();
@@ -264,7 +251,7 @@ impl<R: Rules> World<R> {
     }
 
     fn fails(&mut self, n: u64) -> bool {
-        self.faults && self.dice.once_in(n)
+        self.faults && self.dice.one_in(n)
     }
 
     fn perform(&mut self, info: &PartitionInfo, step: Step) -> Option<Event> {
@@ -374,8 +361,8 @@ impl<R: Rules> World<R> {
     fn propose(&mut self, command: Command) -> Option<Event> {
         if self.fails(5) {
             // Unknown: it may arrive later, once or twice, or never.
-            for _ in 0..self.dice.next() % 3 {
-                let at = self.wall + (self.dice.next() % LATEST_MS as u64) as i64;
+            for _ in 0..self.dice.below(3) {
+                let at = self.wall + self.dice.below(LATEST_MS as u64) as i64;
                 self.late.push((at, command.clone()));
             }
             return None;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use esker_bench::cluster::process::RoleProcess;
 use esker_bench::cluster::{Spec, ports};
+use esker_types::random::Rng;
 
 pub const ESKER: &str = env!("CARGO_BIN_EXE_esker");
 /// By default a bookie writes 64 MiB of zeros at each start, and reads them at the next one. This suite starts hundreds.
@@ -177,23 +178,17 @@ pub fn refused(output: Output, status: i32, words: &[&str]) {
 /// Text of about `bytes`, lines of 0 to `line_max` bytes, reproducible from `seed`.
 pub fn text(seed: u64, bytes: usize, line_max: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(bytes + line_max);
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state
-    };
+    let mut rng = Rng::new(seed);
     while out.len() < bytes {
         // Mostly short lines, now and then a very long one.
-        let longest = if next() % 64 == 0 { line_max } else { line_max.min(200) };
-        let length = (next() % (longest as u64 + 1)) as usize;
+        let longest = if rng.one_in(64) { line_max } else { line_max.min(200) };
+        let length = rng.index(longest + 1);
         let end = out.len() + length;
         while out.len() < end {
-            let word = next();
+            let word = rng.u64();
             let chunk = [b"esker ", b"ridge ", b"stream", b"record"][(word % 4) as usize];
             out.extend_from_slice(&chunk[..chunk.len().min(end - out.len())]);
-            if word % 8 == 0 && out.len() < end {
+            if word.is_multiple_of(8) && out.len() < end {
                 out.push(b'!' + (word >> 32) as u8 % 90);
             }
         }

@@ -1,10 +1,10 @@
 //! kafka-protocol, generated from Kafka's own schemas, must read what we write, and write the same bytes.
 
 use bytes::{Bytes, BytesMut};
+use esker_types::random::Rng;
 use kafka_protocol::messages::{ApiKey, RequestHeader as TheirHeader, RequestKind, ResponseHeader, ResponseKind};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use super::Random;
 use crate::api::{Api, Request, Response};
 use crate::header::RequestHeader;
 use crate::reader::{DecodeLimits, Reader};
@@ -61,7 +61,7 @@ fn requests_agree_in_every_version() {
         let what = format!("{} request v{version}", api.name());
         let form = api.form(version);
         for seed in 0..SEEDS {
-            let request = Request::sample(api, &mut Random::new(seed), form);
+            let request = Request::sample(api, &mut Rng::new(seed), form);
             let bytes = joined(&request.encode(version, 7, Some("client")));
             let key = ApiKey::try_from(api as i16).expect("known to both");
             let mut rest = bytes.clone();
@@ -88,7 +88,7 @@ fn responses_agree_in_every_version() {
         let what = format!("{} response v{version}", api.name());
         let form = api.form(version);
         for seed in 0..SEEDS {
-            let response = Response::sample(api, &mut Random::new(seed), form);
+            let response = Response::sample(api, &mut Rng::new(seed), form);
             let whole = joined(&response.encode(version, 99));
             let bytes = whole.slice(4..);
             assert_eq!(whole[..4], (bytes.len() as i32).to_be_bytes());

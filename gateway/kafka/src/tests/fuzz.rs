@@ -8,8 +8,9 @@
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use esker_types::random::Rng;
 
-use super::mutate::{Random, mutate};
+use super::mutate::mutate;
 use crate::api::{Api, Request, Response};
 use crate::error::DecodeError;
 use crate::header::RequestHeader;
@@ -115,12 +116,12 @@ impl Drop for Rerun {
     }
 }
 
-fn run(target: &'static str, inputs: u64, mut input: impl FnMut(&mut Random) -> bool) {
+fn run(target: &'static str, inputs: u64, mut input: impl FnMut(&mut Rng) -> bool) {
     let (mut count, mut taken) = (0u64, 0u64);
     for seed in seeds(inputs) {
         let _rerun = Rerun { target, seed };
         count += 1;
-        taken += u64::from(input(&mut Random::new(seed)));
+        taken += u64::from(input(&mut Rng::new(seed)));
     }
     println!("{target}: {count} inputs, {taken} of them decoded");
     // Else the changes break everything at once, and nothing behind the first field is reached.
@@ -128,7 +129,7 @@ fn run(target: &'static str, inputs: u64, mut input: impl FnMut(&mut Random) -> 
 }
 
 /// A request of one of these APIs in any version that can be decoded.
-fn valid(apis: &[Api], random: &mut Random) -> (Api, i16, Vec<u8>) {
+fn valid(apis: &[Api], random: &mut Rng) -> (Api, i16, Vec<u8>) {
     let api = random.pick(apis);
     let (min, max) = api.versions();
     let version = min + random.below((max - min + 1) as u64) as i16;
@@ -136,10 +137,10 @@ fn valid(apis: &[Api], random: &mut Random) -> (Api, i16, Vec<u8>) {
     (api, version, request.encode(version, 1, Some("c")).concat())
 }
 
-fn any_input(apis: &[Api], random: &mut Random) -> Vec<u8> {
+fn any_input(apis: &[Api], random: &mut Rng) -> Vec<u8> {
     let (api, version, mut bytes) = valid(apis, random);
     match random.below(12) {
-        0 => (0..random.below(200)).map(|_| random.next() as u8).collect(),
+        0 => (0..random.below(200)).map(|_| random.u64() as u8).collect(),
         // Random behind a header that names the API.
         1 => {
             let mut bytes = BytesMut::new();
@@ -147,7 +148,7 @@ fn any_input(apis: &[Api], random: &mut Random) -> Vec<u8> {
             bytes.put_i16(version);
             bytes.put_i32(1);
             bytes.put_i16(-1);
-            bytes.extend((0..random.below(300)).map(|_| random.next() as u8 & random.pick(&[0xff, 0x03, 0x00])));
+            bytes.extend((0..random.below(300)).map(|_| random.u64() as u8 & random.pick(&[0xff, 0x03, 0x00])));
             bytes.to_vec()
         }
         _ => {
@@ -166,7 +167,7 @@ fn decode(bytes: Bytes, limits: DecodeLimits) -> Result<(i16, Request), DecodeEr
 }
 
 /// True: it was a request.
-fn requests(apis: &[Api], random: &mut Random) -> bool {
+fn requests(apis: &[Api], random: &mut Rng) -> bool {
     let bytes = any_input(apis, random);
     let memory_max = random.pick(&[1 << 10, 64 << 10, 1 << 20, 32 << 20]);
     let Ok((version, request)) = decode(bytes.into(), DecodeLimits { memory_max, ..DecodeLimits::default() }) else {

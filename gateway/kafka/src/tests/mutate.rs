@@ -1,34 +1,7 @@
 //! Bytes changed at random, in the ways in which the wire can be lied to. Needs nothing of its crate: the tests of the gateway
 //! take this file too.
 
-/// A small generator whose whole state is its seed.
-pub struct Random(u64);
-
-impl Random {
-    pub fn new(seed: u64) -> Self {
-        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
-    }
-
-    pub fn next(&mut self) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0.wrapping_mul(0x2545_f491_4f6c_dd1d)
-    }
-
-    pub fn below(&mut self, bound: u64) -> u64 {
-        (self.next() >> 11) % bound
-    }
-
-    /// A place in something so long; 0 in nothing.
-    pub fn place(&mut self, len: usize) -> usize {
-        self.below(len.max(1) as u64) as usize
-    }
-
-    pub fn pick<T: Copy>(&mut self, of: &[T]) -> T {
-        of[self.place(of.len())]
-    }
-}
+use esker_types::random::Rng;
 
 /// Where numbers change their form or their meaning.
 const NUMBERS: [i64; 17] = [
@@ -55,21 +28,21 @@ const RUN: usize = 300;
 const LONG_RUN: usize = 200_000;
 
 /// Changes `bytes` behind the first `keep` in one to six steps. Parts are taken from `other`.
-pub fn mutate(bytes: &mut Vec<u8>, keep: usize, other: &[u8], random: &mut Random) {
+pub fn mutate(bytes: &mut Vec<u8>, keep: usize, other: &[u8], random: &mut Rng) {
     for _ in 0..=random.below(6) {
         step(bytes, keep.min(bytes.len()), other, random);
     }
 }
 
-fn step(bytes: &mut Vec<u8>, keep: usize, other: &[u8], random: &mut Random) {
-    let at = keep + random.place(bytes.len() - keep);
+fn step(bytes: &mut Vec<u8>, keep: usize, other: &[u8], random: &mut Rng) {
+    let at = keep + random.index(bytes.len() - keep);
     let rest = bytes.len() - at;
     match random.below(13) {
         0 => bytes.truncate(at),
         1 | 2 if rest > 0 => bytes[at] ^= 1 << random.below(8),
         3 if rest > 0 => bytes[at] = random.pick(&[0, 1, 0x7f, 0x80, 0xff]),
-        4 => put(bytes, at, &random.next().to_be_bytes()[..random.place(9)], true),
-        5 => drop(bytes.drain(at..at + random.place(rest + 1).min(RUN))),
+        4 => put(bytes, at, &random.u64().to_be_bytes()[..random.index(9)], true),
+        5 => drop(bytes.drain(at..at + random.index(rest + 1).min(RUN))),
         // A part of it once more, here or there.
         6 => {
             let again = part(&bytes[keep..], random).to_vec();
@@ -79,7 +52,7 @@ fn step(bytes: &mut Vec<u8>, keep: usize, other: &[u8], random: &mut Random) {
         // From here on as in the other.
         8 => {
             bytes.truncate(at);
-            bytes.extend_from_slice(&other[random.place(other.len())..]);
+            bytes.extend_from_slice(&other[random.index(other.len())..]);
         }
         9 => {
             let number = random.pick(&NUMBERS).to_be_bytes();
@@ -100,7 +73,7 @@ fn step(bytes: &mut Vec<u8>, keep: usize, other: &[u8], random: &mut Random) {
         }
         _ => {
             let most = if random.below(200) == 0 { LONG_RUN } else { RUN };
-            let run = vec![random.pick(&[0, 1, 2, 0x80, 0xff]); random.place(most)];
+            let run = vec![random.pick(&[0, 1, 2, 0x80, 0xff]); random.index(most)];
             put(bytes, at, &run, true);
         }
     }
@@ -112,9 +85,9 @@ fn put(bytes: &mut Vec<u8>, at: usize, new: &[u8], between: bool) {
     bytes.splice(at..end, new.iter().copied());
 }
 
-fn part<'a>(of: &'a [u8], random: &mut Random) -> &'a [u8] {
-    let from = random.place(of.len());
-    let len = random.place(of.len() - from + 1).min(RUN);
+fn part<'a>(of: &'a [u8], random: &mut Rng) -> &'a [u8] {
+    let from = random.index(of.len());
+    let len = random.index(of.len() - from + 1).min(RUN);
     &of[from..from + len]
 }
 

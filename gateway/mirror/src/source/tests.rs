@@ -7,6 +7,7 @@ use esker_kafka::{
     list_groups, list_offsets, offset_fetch, sasl_authenticate,
 };
 use esker_types::AllRules;
+use esker_types::random::Rng;
 use esker_wire::batch::{BatchBuilder, Compression};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -230,24 +231,18 @@ async fn a_huge_length_is_rejected_before_it_is_allocated() {
 #[tokio::test]
 async fn hostile_responses_are_errors_or_values() {
     let rounds = std::env::var("ESKER_FUZZ_INPUTS").ok().and_then(|count| count.parse().ok()).unwrap_or(300u64);
-    let state = Arc::new(Mutex::new(0u64));
+    let state = Arc::new(Mutex::new(None::<Rng>));
     let random = state.clone();
     let script = move |api: Api, _: i16, bytes: &mut Vec<u8>| {
         let mut state = random.lock();
-        if *state == 0 || api == Api::ApiVersions {
-            return;
-        }
-        let mut next = || {
-            *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407) | 1;
-            (*state >> 33) as usize
-        };
+        let Some(rng) = state.as_mut().filter(|_| api != Api::ApiVersions) else { return };
         // A changed throttle time, which follows the header, would only make the test slow.
-        let at = if next() % 8 == 0 { next() % 9 } else { 13 + next() % (bytes.len() - 13) };
-        match next() % 4 {
+        let at = if rng.one_in(8) { rng.index(9) } else { 13 + rng.index(bytes.len() - 13) };
+        match rng.below(4) {
             0 => bytes.truncate(at),
             1 => bytes[at] = 0xff,
             2 => bytes[at] = 0x7f,
-            _ => bytes[at] = next() as u8,
+            _ => bytes[at] = rng.u64() as u8,
         }
     };
     let source = broker(KAFKA_2_8.to_vec(), Uuid::default(), Arc::new(script)).await;
@@ -257,7 +252,7 @@ async fn hostile_responses_are_errors_or_values() {
     for round in 1..=rounds {
         // Changed metadata is parsed and not installed, so that no request goes to a changed address.
         let metadata = source.call(&group.coordinator, metadata::Request::default());
-        *state.lock() = round;
+        *state.lock() = Some(Rng::new(round));
         source.0.idle.lock().clear();
         let is_value = match round % 7 {
             0 => metadata.await.map(Layout::new).is_ok_and(|layout| layout.route("t", 0).is_ok()),

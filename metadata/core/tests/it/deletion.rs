@@ -7,6 +7,7 @@ use esker_metadata_core::deletion::*;
 use esker_metadata_core::mirror::{CreateMirror, MirrorSource};
 use esker_metadata_core::trash::TrashTopic;
 use esker_metadata_core::*;
+use esker_types::random::Rng;
 use esker_types::testing::{OneBroken, without};
 use esker_types::*;
 
@@ -76,11 +77,8 @@ fn violation(start: &World, seed: u64) -> Option<&'static str> {
     let mut w = World { state: start.state.clone(), wall: start.wall };
     w.ok(alter(RECORDS_UNDELETE_MS, GRACE));
     w.ok(alter("retention.ms", 1));
-    let mut dice = seed;
-    let mut below = |n: i64| {
-        dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (dice >> 33) as i64 % n
-    };
+    let mut dice = Rng::new(seed);
+    let mut below = |n: i64| dice.below(n as u64) as i64;
     // For each trim in flight: the limit and the number of undeletes when it was proposed.
     let (mut in_flight, mut limit, mut undeletes) = (Vec::new(), 1, 0);
     let (mut deleted_at, mut outage) = ([0; 100], None);

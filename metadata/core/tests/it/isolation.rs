@@ -6,6 +6,7 @@ use esker_metadata_core::rights::{
     Acl, AclFilter, CLUSTER_NAME, Caller, Operation, Pattern, PatternFilter, Permission, ResourceKind,
 };
 use esker_metadata_core::*;
+use esker_types::random::Rng;
 use esker_types::{AllRules, ErrorCode};
 
 use crate::users::{acl, create, user, with_password};
@@ -29,43 +30,23 @@ const OPERATIONS: [Operation; 3] = [Operation::Read, Operation::Describe, Operat
 /// Indexes into `OUTSIDE` and `OPERATIONS`.
 type Access = BTreeSet<(usize, usize)>;
 
-struct Random(u64);
+fn sometimes<T: Copy>(random: &mut Rng, from: &[T]) -> Option<T> {
+    random.one_in(4).then(|| random.pick(from))
+}
 
-impl Random {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % bound
-    }
+fn any_groups(random: &mut Rng) -> Groups {
+    Groups { names: GROUPS.iter().filter(|_| random.one_in(4)).map(ToString::to_string).collect() }
+}
 
-    fn one_in(&mut self, n: usize) -> bool {
-        self.below(n) == 0
-    }
-
-    fn pick<T: Copy>(&mut self, from: &[T]) -> T {
-        from[self.below(from.len())]
-    }
-
-    fn sometimes<T: Copy>(&mut self, from: &[T]) -> Option<T> {
-        self.one_in(4).then(|| self.pick(from))
-    }
-
-    fn groups(&mut self) -> Groups {
-        Groups { names: GROUPS.iter().filter(|_| self.one_in(4)).map(ToString::to_string).collect() }
-    }
-
-    fn principal(&mut self) -> String {
-        match self.below(8) {
-            0 => "User:*".to_owned(),
-            1 => format!("Tenant:{}", self.pick(&["red", "blue"])),
-            2..=4 => format!("Group:{}", self.pick(&GROUPS)),
-            _ => format!("User:{}", self.pick(&USERS)),
-        }
-    }
-
-    fn acl(&mut self, resource: ResourceKind, name: &str) -> Acl {
-        let permission = if self.one_in(4) { Permission::Deny } else { Permission::Allow };
-        Acl { resource, permission, ..acl(&self.principal(), self.pick(&OPERATIONS), name) }
-    }
+fn any_acl(random: &mut Rng, resource: ResourceKind, name: &str) -> Acl {
+    let permission = if random.one_in(4) { Permission::Deny } else { Permission::Allow };
+    let principal = match random.below(8) {
+        0 => "User:*".to_owned(),
+        1 => format!("Tenant:{}", random.pick(&["red", "blue"])),
+        2..=4 => format!("Group:{}", random.pick(&GROUPS)),
+        _ => format!("User:{}", random.pick(&USERS)),
+    };
+    Acl { resource, permission, ..acl(&principal, random.pick(&OPERATIONS), name) }
 }
 
 fn born_at(version: u32) -> World {
@@ -99,7 +80,7 @@ fn access(state: &State, name: &str) -> Access {
 }
 
 /// Users, groups and ACLs as a cluster admin might have set them up.
-fn populated(version: u32, random: &mut Random) -> State {
+fn populated(version: u32, random: &mut Rng) -> State {
     let mut w = born_at(version);
     for name in &USERS[1..] {
         if random.one_in(3) {
@@ -108,11 +89,11 @@ fn populated(version: u32, random: &mut Random) -> State {
         let made = if random.one_in(2) { user(name) } else { with_password(name) };
         let tenant = if name.starts_with("red.") && !random.one_in(5) { "red" } else { random.pick(&["", "blue"]) };
         let (admin, disabled) = (Some(random.one_in(5)), Some(random.one_in(5)));
-        w.ok(AlterUser { admin, disabled, groups: Some(random.groups()), ..member_of(tenant, made) });
+        w.ok(AlterUser { admin, disabled, groups: Some(any_groups(random)), ..member_of(tenant, made) });
     }
     for _ in 0..8 {
         let (resource, name) = random.pick(&OUTSIDE);
-        let acl = random.acl(resource, name);
+        let acl = any_acl(random, resource, name);
         // That would make the tenant's admins cluster admins from the start.
         if !(resource == ResourceKind::Cluster && ["User:ann", "Tenant:red"].contains(&&*acl.principal)) {
             w.ok(create(acl));
@@ -121,16 +102,16 @@ fn populated(version: u32, random: &mut Random) -> State {
     w.state
 }
 
-fn command(by: Option<Asker>, random: &mut Random) -> Command {
+fn command(by: Option<Asker>, random: &mut Rng) -> Command {
     match random.below(10) {
         0 | 1 => {
             let (resource, name) = (random.pick(&OUTSIDE).0, random.pick(&NAMES));
             let pattern = random.pick(&[Pattern::Literal, Pattern::Prefixed]);
-            CreateAcl { by, acl: Acl { pattern, ..random.acl(resource, name) } }.into()
+            CreateAcl { by, acl: Acl { pattern, ..any_acl(random, resource, name) } }.into()
         }
         2 => {
             let pattern = random.pick(&[PatternFilter::Any, PatternFilter::Match]);
-            let filter = AclFilter { pattern, name: random.sometimes(&NAMES).map(str::to_owned), ..AclFilter::ALL };
+            let filter = AclFilter { pattern, name: sometimes(random, &NAMES).map(str::to_owned), ..AclFilter::ALL };
             DeleteAcls { by, filter }.into()
         }
         3 => {
@@ -143,12 +124,12 @@ fn command(by: Option<Asker>, random: &mut Random) -> Command {
             let change = if random.one_in(3) { with_password(name) } else { user(name) };
             Command::from(AlterUser {
                 by,
-                admin: random.sometimes(&[true, false]),
-                disabled: random.sometimes(&[true, false]),
+                admin: sometimes(random, &[true, false]),
+                disabled: sometimes(random, &[true, false]),
                 without: if random.one_in(8) { vec![Mechanism::ScramSha256] } else { Vec::new() },
                 delete: random.one_in(6),
-                tenant: random.sometimes(&["red", "red", "blue", ""]).map(str::to_owned),
-                groups: random.one_in(3).then(|| random.groups()),
+                tenant: sometimes(random, &["red", "red", "blue", ""]).map(str::to_owned),
+                groups: random.one_in(3).then(|| any_groups(random)),
                 ..change
             })
         }
@@ -175,7 +156,7 @@ enum Violation {
 
 /// Returns the number of accepted commands, or the first violation.
 fn run(seed: u64, version: u32, prechecks: bool) -> Result<usize, (Violation, Box<Command>)> {
-    let mut random = Random(seed);
+    let mut random = Rng::new(seed);
     let mut state = populated(version, &mut random);
     let shared = {
         let mut probe = state.clone();

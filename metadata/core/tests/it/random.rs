@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use esker_metadata_core::*;
+use esker_types::random::Rng;
 use esker_types::*;
 use proptest::prelude::*;
 
@@ -306,12 +307,11 @@ proptest! {
 fn the_generator_reaches_what_it_must() {
     let mut w = World::new(5, 3, 2);
     let mut seen: BTreeMap<(&'static str, bool), u32> = BTreeMap::new();
-    let mut seed = 0x9e37_79b9_7f4a_7c15u64;
+    let mut rng = Rng::new(0);
     for _ in 0..40_000 {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let [op, a, b, c, ..] = (seed >> 24).to_le_bytes();
+        let [op, a, b, c, ..] = rng.u64().to_le_bytes();
         let command = make(&w.state, Dice { op, a, b, c, wall: 0 });
-        if matches!(command, Command::LoseBookie(_) | Command::DeleteTopic(_)) && seed >> 56 != 0 {
+        if matches!(command, Command::LoseBookie(_) | Command::DeleteTopic(_)) && !rng.one_in(256) {
             continue;
         }
         w.wall += 7;

@@ -2,6 +2,7 @@
 
 use esker_metadata_core::trash::{PROTECTION, PurgeReason, PurgeTopic, TrashTopic, UNDELETE_MS, UndeleteTopic};
 use esker_metadata_core::*;
+use esker_types::random::Rng;
 use esker_types::*;
 
 use crate::world::*;
@@ -120,13 +121,12 @@ fn an_upgraded_cluster_gets_the_commands_at_version_9_and_no_grace_period() {
 
 /// Random deletions, undeletes and waits, with purges that are applied long after they were proposed. Returns the violation.
 fn violation<R: Rules>(start: &State, seed: u64) -> Option<&'static str> {
-    let (mut state, mut wall, mut dice) = (start.clone(), 1_000, seed);
+    let (mut state, mut wall, mut dice) = (start.clone(), 1_000, Rng::new(seed));
     let mut in_flight: Vec<PurgeTopic> = Vec::new();
     // None: the topic is live.
     let mut promised_until = None;
     for _ in 0..30 {
-        dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        match (dice >> 33) % 5 {
+        match dice.below(5) {
             0 => {
                 state.apply::<R>(wall, &[trash().into()]);
                 promised_until.get_or_insert(wall + DAY_MS);

@@ -13,6 +13,7 @@ mod ssd;
 use std::path::Path;
 
 use esker_bench::wait::{until, until_some};
+use esker_types::random::Rng;
 use serde_json::Value;
 
 use crate::support::{Standalone, refused, text};
@@ -54,14 +55,8 @@ fn settle(broker: &impl Broker, topic: &str) {
 
 /// Lines that do not get much shorter by compression.
 fn noise(seed: u64, bytes: usize) -> Vec<u8> {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state
-    };
-    let character = |at: usize| if at % 1_000 == 999 { b'\n' } else { b'0' + (next() >> 40) as u8 % 75 };
+    let mut rng = Rng::new(seed);
+    let character = |at: usize| if at % 1_000 == 999 { b'\n' } else { b'0' + rng.below(75) as u8 };
     let mut lines: Vec<u8> = (0..bytes).map(character).collect();
     lines.push(b'\n');
     lines

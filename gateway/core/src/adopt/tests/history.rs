@@ -8,6 +8,7 @@ use esker_bookie_core::owner::Totals;
 use esker_metadata_core::gc::{Verdict, verdict};
 use esker_metadata_core::*;
 use esker_types::entry::{CHAIN_START, NO_SNAPSHOT};
+use esker_types::random::Rng;
 use esker_types::segment::MemberRecord;
 use esker_types::*;
 use prost::Message;
@@ -19,7 +20,7 @@ pub const BOOKIES: u64 = 5;
 const QUORUM: Quorum = Quorum { write: 3, ack: 2 };
 
 pub struct History {
-    random: u64,
+    random: Rng,
     /// Closed segments are offloaded if true, and compacted on bookies otherwise.
     pub offloads: bool,
     /// Retention deletes segments of the first topic.
@@ -110,7 +111,7 @@ impl Bookies for History {
 impl History {
     pub fn new(seed: u64) -> Self {
         let mut history = Self {
-            random: seed,
+            random: Rng::new(seed),
             offloads: seed.is_multiple_of(3),
             expires: seed % 3 == 1,
             state: State::default(),
@@ -138,8 +139,7 @@ impl History {
     }
 
     pub fn below(&mut self, bound: usize) -> usize {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        (checksum::chain(0, &self.random.to_le_bytes()) % bound as u64) as usize
+        self.random.index(bound)
     }
 
     pub fn step(&mut self) {

@@ -5,22 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use esker_types::ErrorCode;
+use esker_types::random::Rng;
 
 use super::world::{World, commit, fetch, fetched, heartbeat, join, member, sync};
 use crate::groups::{Config, Leave, Request, Response};
 use crate::machine::Ticket;
-
-pub struct Random(pub u64);
-
-impl Random {
-    pub fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut x = self.0;
-        x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (x ^ (x >> 31)) % n
-    }
-}
 
 #[derive(Default)]
 struct Client {
@@ -44,7 +33,7 @@ enum Stage {
 
 struct Model {
     world: World,
-    random: Random,
+    random: Rng,
     clients: Vec<Client>,
     /// Who was given a partition in a generation.
     given: BTreeMap<(i32, i32), String>,
@@ -65,7 +54,7 @@ impl Model {
         world.prompt = false;
         Self {
             world,
-            random: Random(seed),
+            random: Rng::new(seed),
             clients: (0..4).map(|_| Client::default()).collect(),
             given: BTreeMap::new(),
             acked: [-1; 6],

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use esker_types::ErrorCode;
+use esker_types::random::Rng;
 
-use super::classic_model::Random;
 use super::world::{World, beat, member, topic_id};
 use crate::groups::{Config, LEAVE_EPOCH, Partitions, Request, Response};
 use crate::machine::Ticket;
@@ -20,7 +20,7 @@ struct Client {
 
 struct Model {
     world: World,
-    random: Random,
+    random: Rng,
     clients: Vec<Client>,
     names: u32,
     takes: usize,
@@ -33,7 +33,7 @@ impl Model {
         let mut world = World::new(Config { snapshot_bytes: 3000, ..Config::default() });
         world.prompt = false;
         let clients = (0..4).map(|_| Client::default()).collect();
-        Self { world, random: Random(seed), clients, names: 0, takes: 0 }
+        Self { world, random: Rng::new(seed), clients, names: 0, takes: 0 }
     }
 
     fn step(&mut self) {

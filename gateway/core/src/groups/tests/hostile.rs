@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use esker_types::random::Rng;
 
-use super::classic_model::Random;
 use super::world::{World, topic_id};
 use crate::groups::{
     Commit, CommitOffset, Config, ConsumerHeartbeat, Coordinator, Fetch, Heartbeat, Identity, Join, Leave, List,
@@ -67,7 +67,7 @@ fn config() -> Config {
 
 /// Makes requests out of what clients have been told, of what they could make up, and of extremes.
 struct Liar {
-    random: Random,
+    random: Rng,
     /// Member ids that somebody was given.
     ids: Vec<String>,
     epochs: Vec<i32>,
@@ -284,7 +284,7 @@ fn hostile_requests_leave_the_coordinator_whole() {
         let mut world = World::new(config());
         world.prompt = false;
         world.topics.shared.push(topic_id("t"));
-        let mut liar = Liar { random: Random(seed), ids: Vec::new(), epochs: Vec::new() };
+        let mut liar = Liar { random: Rng::new(seed), ids: Vec::new(), epochs: Vec::new() };
         let mut waiting: Vec<(u64, bool)> = Vec::new();
         for _ in 0..REQUESTS {
             match liar.random.below(12) {
@@ -348,7 +348,7 @@ fn some_log(liar: &mut Liar) -> Vec<(Bytes, Option<Bytes>)> {
 #[test]
 fn hostile_logs_are_refused_or_served() {
     rounds("hostile_logs", 150_000, |seed| {
-        let mut liar = Liar { random: Random(seed), ids: Vec::new(), epochs: Vec::new() };
+        let mut liar = Liar { random: Rng::new(seed), ids: Vec::new(), epochs: Vec::new() };
         let mut log = some_log(&mut liar);
         for _ in 0..=liar.random.below(6) {
             let at = liar.random.below(log.len().max(1) as u64) as usize;
@@ -382,7 +382,7 @@ fn hostile_logs_are_refused_or_served() {
     });
 }
 
-fn mutated(bytes: &Bytes, random: &mut Random) -> Bytes {
+fn mutated(bytes: &Bytes, random: &mut Rng) -> Bytes {
     let mut bytes = bytes.to_vec();
     let at = random.below(bytes.len().max(1) as u64) as usize;
     match random.below(3) {

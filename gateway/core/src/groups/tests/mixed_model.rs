@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use esker_kafka::{member_assignment, write_member_assignment};
 use esker_types::ErrorCode;
+use esker_types::random::Rng;
 
-use super::classic_model::Random;
 use super::world::{World, beat, heartbeat, join, member, sync, topic_id};
 use crate::groups::{Config, LEAVE_EPOCH, Leave, Partitions, Request, Response};
 use crate::machine::{Effect, Ticket};
@@ -27,7 +27,7 @@ struct Client {
 
 struct Model {
     world: World,
-    random: Random,
+    random: Rng,
     clients: Vec<Client>,
     names: u32,
     takes: usize,
@@ -42,7 +42,7 @@ impl Model {
         let mut world = World::new(config);
         world.prompt = false;
         let clients = (0..4).map(|n| Client { classic: n < 2, ..Client::default() }).collect();
-        Self { world, random: Random(seed), clients, names: 0, takes: 0, mixed: 0 }
+        Self { world, random: Rng::new(seed), clients, names: 0, takes: 0, mixed: 0 }
     }
 
     fn step(&mut self) {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use esker_types::random::Rng;
 use esker_types::testing::{OneBroken, without};
 use esker_types::{AllRules, Entry, EntryKind, Offset, Quorum, Rule, Rules, SegmentId, Time};
 use esker_wire::batch::split;
@@ -58,7 +59,7 @@ fn run<R: Rules>(seed: u64) -> World<R> {
     let quorums = [(1, 1), (3, 2), (3, 2), (2, 2), (3, 3), (4, 3), (5, 3)];
     let (write, ack) = quorums[rng.below(quorums.len() as u64) as usize];
     let bookies = usize::from(write) + rng.below(3) as usize;
-    let mut pick = |percent: u64, most: u64| if rng.chance(percent) { rng.below(most) } else { 0 };
+    let mut pick = |percent: u64, most: u64| if rng.chance(percent * 10) { rng.below(most) } else { 0 };
     let faults = Faults {
         loss: pick(60, 20),
         unknown: pick(60, 50),

@@ -8,6 +8,7 @@ use esker_metadata_core::{
     Assign, Command, CreateTopic, ExpireSession, GatewayAddresses, InitCluster, RegisterBookie, RegisterGateway, Reply,
     State,
 };
+use esker_types::random::Rng;
 use esker_types::{
     BootId, ClusterId, Epoch, InstanceId, Member, Offset, PartitionId, Quorum, Rules, SegmentId, SessionId, Time,
     TopicId,
@@ -16,27 +17,6 @@ use esker_wire::batch::{Batch, BatchBuilder, Compression, ProducerStamp};
 
 use super::bookie::Bookie;
 use crate::partition::*;
-
-pub struct Rng(u64);
-
-impl Rng {
-    pub fn new(seed: u64) -> Self {
-        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x1234_5678)
-    }
-    pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-    pub fn below(&mut self, n: u64) -> u64 {
-        self.next() % n.max(1)
-    }
-    pub fn chance(&mut self, percent: u64) -> bool {
-        self.below(100) < percent
-    }
-}
 
 pub fn instance(i: usize) -> InstanceId {
     InstanceId([i as u8 + 1; 16])
@@ -303,7 +283,7 @@ impl<R: Rules> World<R> {
 
     fn lost(&mut self) -> bool {
         let percent = self.faults.loss;
-        !self.healed && self.rng.chance(percent)
+        !self.healed && self.rng.chance(percent * 10)
     }
 
     pub fn handle(&mut self, life: u64, event: Event) {
@@ -373,13 +353,13 @@ impl<R: Rules> World<R> {
     fn propose(&mut self, life: u64, tag: Tag, command: Command) {
         self.seen.insert(command.name());
         let percent = self.faults.unknown;
-        if self.healed || !self.rng.chance(percent) {
+        if self.healed || !self.rng.chance(percent * 10) {
             return self.send(Job::Apply { answer: Some((life, tag)), command });
         }
         self.seen.insert("unknown outcome");
         let event = Event::Proposed { tag, outcome: ProposeOutcome::Unknown };
         self.at(Duration::from_millis(20), Job::Event { life, event });
-        if self.rng.chance(70) {
+        if self.rng.chance(700) {
             // Applied, perhaps long after the time-out.
             let delay = self.rng.below(1000);
             self.at(Duration::from_millis(delay), Job::Apply { answer: None, command });
@@ -388,7 +368,7 @@ impl<R: Rules> World<R> {
 
     fn pick(&mut self, wanted: Quorum, exclude: &[esker_types::BookieId]) -> Option<MemberChoice> {
         let usable = self.state.bookies().map(|b| b.member()).collect::<Vec<_>>();
-        let noise = !self.healed && self.rng.chance(5);
+        let noise = !self.healed && self.rng.chance(50);
         let mut members: Vec<Member> = usable
             .into_iter()
             .filter(|m| !exclude.contains(&m.bookie))
@@ -525,22 +505,22 @@ impl<R: Rules> World<R> {
             return;
         }
         let faults = self.faults;
-        if self.rng.chance(faults.crash) {
+        if self.rng.chance(faults.crash * 10) {
             let i = self.rng.below(self.processes.len() as u64) as usize;
             self.seen.insert("crash");
             self.boot(i);
         }
-        if self.rng.chance(faults.storm) {
+        if self.rng.chance(faults.storm * 10) {
             let i = self.rng.below(self.processes.len() as u64) as usize;
             self.assign(i);
         }
-        if self.rng.chance(faults.moves) {
+        if self.rng.chance(faults.moves * 10) {
             let from = self.rng.below(self.processes.len() as u64) as usize;
             let to = self.rng.below(self.processes.len() as u64) as usize;
             let (life, to) = (self.processes[from].life, self.processes[to].session);
             self.send(Job::Event { life, event: Event::MoveTo { to } });
         }
-        if self.rng.chance(faults.bookie_down) {
+        if self.rng.chance(faults.bookie_down * 10) {
             let i = self.rng.below(self.bookies.len() as u64) as usize;
             self.bookies[i].up = !self.bookies[i].up;
         }

@@ -9,37 +9,18 @@
 use super::*;
 use crate::batch::header::*;
 use esker_types::checksum;
+use esker_types::random::Rng;
 
 /// Largest output of a batch here: small, so that bombs pass it.
 const OUTPUT_MAX: usize = 64 << 10;
 
-/// Splitmix64: any seed is as good as any other.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        (self.next() % bound.max(1) as u64) as usize
-    }
-
-    fn pick<T: Copy>(&mut self, of: &[T]) -> T {
-        of[self.below(of.len())]
-    }
-
-    fn bytes(&mut self) -> Option<Vec<u8>> {
-        let len = self.pick(&[0, 1, 10, 63, 64, 200]);
-        let byte = self.next() as u8;
-        match self.below(5) {
-            0 => None,
-            1 => Some((0..len).map(|_| self.next() as u8).collect()),
-            _ => Some(vec![byte; len]),
-        }
+fn field(random: &mut Rng) -> Option<Vec<u8>> {
+    let len = random.pick(&[0, 1, 10, 63, 64, 200]);
+    let byte = random.u64() as u8;
+    match random.index(5) {
+        0 => None,
+        1 => Some((0..len).map(|_| random.u64() as u8).collect()),
+        _ => Some(vec![byte; len]),
     }
 }
 
@@ -55,20 +36,20 @@ impl Drop for Rerun {
     }
 }
 
-fn change(bytes: &mut Vec<u8>, from: usize, random: &mut Random) {
-    for _ in 0..random.below(5) {
-        let at = from + random.below(bytes.len().saturating_sub(from));
+fn change(bytes: &mut Vec<u8>, from: usize, random: &mut Rng) {
+    for _ in 0..random.index(5) {
+        let at = from + random.index(bytes.len().saturating_sub(from));
         if at >= bytes.len() {
             return;
         }
-        match random.below(7) {
+        match random.index(7) {
             0 => bytes.truncate(at),
-            1 => bytes.insert(at, random.next() as u8),
-            2 => bytes[at] ^= 1 << random.below(8),
+            1 => bytes.insert(at, random.u64() as u8),
+            2 => bytes[at] ^= 1 << random.index(8),
             // A varint of the most bytes, or of one too many.
             3 => drop(bytes.splice(at..at, vec![0xff; random.pick(&[4, 5, 9, 10])])),
             4 => {
-                let until = (at + random.below(40)).min(bytes.len());
+                let until = (at + random.index(40)).min(bytes.len());
                 let again = bytes[at..until].to_vec();
                 bytes.splice(at..at, again);
             }
@@ -82,14 +63,14 @@ fn change(bytes: &mut Vec<u8>, from: usize, random: &mut Random) {
     }
 }
 
-fn records(random: &mut Random) -> BatchBuilder {
+fn records(random: &mut Rng) -> BatchBuilder {
     let mut builder = BatchBuilder::new(random.pick(&Compression::ALL), 0);
     for _ in 0..random.pick(&[1, 2, 5, 40]) {
         let headers: Vec<Header> = (0..random.pick(&[0, 0, 1, 4]))
-            .map(|_| Header { key: random.bytes().unwrap_or_default().into(), value: random.bytes().map(Bytes::from) })
+            .map(|_| Header { key: field(random).unwrap_or_default().into(), value: field(random).map(Bytes::from) })
             .collect();
         let time = random.pick(&[-1, 0, 1_700_000_000_000, i64::MAX, 5]);
-        let (key, value) = (random.bytes(), random.bytes());
+        let (key, value) = (field(random), field(random));
         builder.push(time, key.as_deref(), value.as_deref(), &headers);
     }
     builder
@@ -102,16 +83,16 @@ fn put(bytes: &mut [u8], at: usize, value: &[u8]) {
 }
 
 /// A batch of some client, changed in one of its layers.
-fn input(random: &mut Random) -> Vec<u8> {
-    if random.below(30) == 0 {
-        return (0..random.below(300)).map(|_| random.next() as u8).collect();
+fn input(random: &mut Rng) -> Vec<u8> {
+    if random.index(30) == 0 {
+        return (0..random.index(300)).map(|_| random.u64() as u8).collect();
     }
-    let foreign = random.below(4) == 0;
+    let foreign = random.index(4) == 0;
     let mut bytes = match foreign {
         true => hex(random.pick(&FOREIGN).1).to_vec(),
-        false => records(random).build((random.below(2) == 0).then_some(STAMP)).into_bytes().to_vec(),
+        false => records(random).build((random.index(2) == 0).then_some(STAMP)).into_bytes().to_vec(),
     };
-    match random.below(3) {
+    match random.index(3) {
         // The records, before they are compressed again.
         0 => {
             let header = BatchHeader::parse(&bytes).expect("whole");
@@ -121,7 +102,7 @@ fn input(random: &mut Random) -> Vec<u8> {
                 .and_then(|from| from.decompress(bytes[BATCH_HEADER_LEN..].to_vec().into(), DecodeLimits::default()));
             let mut plain = plain.expect("whole").to_vec();
             change(&mut plain, 0, random);
-            if random.below(20) == 0 {
+            if random.index(20) == 0 {
                 plain.resize(random.pick(&[OUTPUT_MAX - 1, OUTPUT_MAX, OUTPUT_MAX + 1, 1 << 20]), 0);
             }
             bytes.truncate(BATCH_HEADER_LEN);
@@ -132,7 +113,7 @@ fn input(random: &mut Random) -> Vec<u8> {
         _ => change(&mut bytes, 0, random),
     }
     // As an attacker makes them right.
-    if random.below(8) > 0 && bytes.len() >= BATCH_HEADER_LEN {
+    if random.index(8) > 0 && bytes.len() >= BATCH_HEADER_LEN {
         let length = (bytes.len() - LENGTH_BASE) as i32;
         put(&mut bytes, AT_LENGTH, &length.to_be_bytes());
         put(&mut bytes, AT_MAGIC, &[MAGIC as u8]);
@@ -164,7 +145,7 @@ fn read(batch: &Batch) {
 }
 
 /// What a gateway does with a batch that it takes.
-fn handle(mut batch: Batch, random: &mut Random) {
+fn handle(mut batch: Batch, random: &mut Rng) {
     let header = *batch.header();
     assert!(header.count >= 1 && header.last_offset_delta == header.count - 1 && header.producer_id >= NO_PRODUCER);
     read(&batch);
@@ -198,7 +179,7 @@ fn batches() {
     let mut taken = 0u64;
     for seed in first..first + count {
         let _rerun = Rerun(seed);
-        let mut random = Random(seed);
+        let mut random = Rng::new(seed);
         let bytes: Bytes = input(&mut random).into();
         for found in split(bytes.clone(), false).flatten() {
             read(&found);

@@ -1,43 +1,43 @@
-//! The only source of chance in a run: xoshiro256**, seeded by splitmix64, so that one number names a whole run.
+//! The seeded random generator of the simulator, tests, benchmarks and jitter. It is not suitable for secrets.
+//!
+//! Regression tests store seeds, so a method must keep returning the same values. That is why ranges are mapped here:
+//! `rand` may change its distributions between releases.
 
-/// A small, fast generator. Equal seeds give equal streams on every machine.
+use rand_xoshiro::Xoshiro256StarStar;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
+
+/// Equal seeds give equal streams on every machine.
 #[derive(Clone, Debug)]
-pub struct Rng {
-    state: [u64; 4],
+pub struct Rng(Xoshiro256StarStar);
+
+impl Default for Rng {
+    fn default() -> Self {
+        Self::new(0)
+    }
 }
 
 impl Rng {
     pub fn new(seed: u64) -> Self {
-        let mut x = seed;
-        let mut next = || {
-            x = x.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mut z = x;
-            z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            z ^ (z >> 31)
-        };
-        Self { state: [next(), next(), next(), next()] }
+        Self(Xoshiro256StarStar::seed_from_u64(seed))
     }
 
-    /// A generator of its own for one part, so that one part's use of chance does not move another's.
+    /// One of the independent streams of a seed.
+    pub fn stream(seed: u64, number: u64) -> Self {
+        Self::new(Self::new(seed).u64() ^ number)
+    }
+
+    /// A separate generator for one component, so that its draws do not shift those of the others.
     pub fn fork(&mut self) -> Self {
         Self::new(self.u64())
     }
 
+    #[inline]
     pub fn u64(&mut self) -> u64 {
-        let s = &mut self.state;
-        let out = s[1].wrapping_mul(5).rotate_left(7).wrapping_mul(9);
-        let t = s[1] << 17;
-        s[2] ^= s[0];
-        s[3] ^= s[1];
-        s[1] ^= s[2];
-        s[0] ^= s[3];
-        s[2] ^= t;
-        s[3] = s[3].rotate_left(45);
-        out
+        self.0.next_u64()
     }
 
     /// Uniform in `0..n`; 0 when `n` is 0. The bias of a 64-bit multiply is far below what a run could notice.
+    #[inline]
     pub fn below(&mut self, n: u64) -> u64 {
         ((u128::from(self.u64()) * u128::from(n)) >> 64) as u64
     }
@@ -56,8 +56,12 @@ impl Rng {
         per_mille > 0 && self.below(1000) < per_mille
     }
 
-    pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
-        &from[self.index(from.len())]
+    pub fn one_in(&mut self, n: u64) -> bool {
+        self.below(n) == 0
+    }
+
+    pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
+        from[self.index(from.len())]
     }
 
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
@@ -87,6 +91,12 @@ impl Rng {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_stream_of_a_seed_is_stable() {
+        let mut rng = Rng::new(0);
+        assert_eq!([rng.u64(), rng.u64()], [0x99ec_5f36_cb75_f2b4, 0xbf6e_1f78_4956_452a]);
+    }
 
     #[test]
     fn equal_seeds_give_equal_streams() {
