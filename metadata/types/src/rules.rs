@@ -38,6 +38,8 @@ pub enum Rule {
     SnapshotFoldsPrefix,
     /// R8, I8: the fence table outlives the files that its records were in.
     FencesSurviveGc,
+    /// R94: the source of a sorted journal file is freed only after a durable LiveSet names the sorted file.
+    SortKeepsSource,
     /// R19: a force-close waits for every member that is not gone for good.
     ForceWaitsForMembers,
     /// R19: offsets behind a force-close jump, so that none is given out again.

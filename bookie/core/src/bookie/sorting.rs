@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use esker_types::{PartitionId, Rules, SegmentId};
+use esker_types::{PartitionId, Rule, Rules, SegmentId};
 
-use super::BookieState;
 use super::files::Phase;
 use super::index::Index;
+use super::{Action, BookieState};
 use crate::journal::files::RetainedFile;
 use crate::journal::sort::{Sort, SortError, Sorted};
 use crate::journal::{FileId, Lsn};
@@ -106,7 +106,10 @@ impl<R: Rules> BookieState<R> {
             }
         }
         self.files.insert(seq, file);
-        self.replaced.push(source);
+        match R::holds(Rule::SortKeepsSource) {
+            true => self.replaced.push(source),
+            false => self.actions.push_back(Action::Unlink(source)),
+        }
         Ok(())
     }
 
