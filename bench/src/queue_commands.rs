@@ -44,5 +44,8 @@ async fn run(common: Common, benchmark: impl AsyncFnOnce(&mut Rig) -> Result<Vec
     ensure!(!figures.iter().any(Figure::is_violation), logs());
     std::fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
     ensure!(correctness_only || figures.iter().all(Figure::passes), "a figure misses its bar");
+    for figure in figures.iter().filter(|figure| !figure.passes()) {
+        eprintln!("SKIP --correctness-only ignores a missed performance target: {}", figure.name);
+    }
     Ok(())
 }

@@ -36,6 +36,9 @@ pub async fn run(args: TxnArgs) -> Result<()> {
             "records read: {read}, and a copy of each; from the bucket too, out of {} segments",
             report.stored_segments
         );
+        if report.stored_segments == 0 {
+            println!("SKIP reading transactions from the bucket: no segment was offloaded; raise --secs");
+        }
         println!("kills and pauses: {:?}; copiers began anew {} times", report.hits, report.copier_lives);
         println!("no transaction was open {} ms after the last fault", report.settled_after_ms);
         for (name, fault) in verdict.faults() {

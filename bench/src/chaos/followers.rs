@@ -2,7 +2,7 @@
 //! have been given a record that is not there, or another one at the same offset.
 
 use anyhow::{Context, Result};
-use esker_client::{Client, Start};
+use esker_client::{Client, ReadError, Start};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -16,7 +16,7 @@ pub type Log = Vec<(i64, Option<(u64, u64)>)>;
 
 pub struct Followers {
     stop: watch::Sender<bool>,
-    tasks: JoinSet<(u32, Log)>,
+    tasks: JoinSet<(u32, Result<Log, ReadError>)>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -28,6 +28,10 @@ pub struct Verdict {
     pub changed: Fault,
     /// The same reader was given an offset again, or an earlier one.
     pub backwards: Fault,
+    /// A reader skipped records of the log, or received none at all.
+    pub skipped: Fault,
+    /// A reader received corrupt data, or an error that cannot be retried.
+    pub failed: Fault,
 }
 
 impl Followers {
@@ -42,7 +46,7 @@ impl Followers {
     }
 
     /// By partition.
-    pub async fn stop(mut self) -> Result<Vec<Log>> {
+    pub async fn stop(mut self) -> Result<Vec<Result<Log, ReadError>>> {
         self.stop.send_replace(true);
         let mut logs = Vec::new();
         while let Some(done) = self.tasks.join_next().await {
@@ -59,38 +63,45 @@ async fn follow(
     partition: u32,
     progress: Progress,
     mut stopped: watch::Receiver<bool>,
-) -> Log {
-    let mut log = Log::new();
-    while !*stopped.borrow() {
-        let from = log.last().map_or(0, |(offset, _)| offset + 1);
-        let mut reader = client.reader(&topic, partition, Start::Offset(from));
-        loop {
-            let next = tokio::select! {
-                next = reader.next() => next,
-                _ = stopped.changed() => return log,
-            };
-            // Whatever ended it: it begins anew where it was.
-            let Some(Ok(fetched)) = next else { break };
-            let Ok(records) = fetched.records() else { break };
-            for record in records.flatten() {
-                progress.note(partition);
-                log.push((record.offset, record::verify(record.value.as_deref().unwrap_or_default())));
+) -> Result<Log, ReadError> {
+    let (mut log, mut reader) = (Log::new(), client.reader(&topic, partition, Start::Offset(0)));
+    loop {
+        let next = tokio::select! {
+            next = reader.next() => next,
+            _ = stopped.changed() => None,
+        };
+        match next {
+            None => return Ok(log),
+            Some(Ok(fetched)) => {
+                for record in fetched.records()? {
+                    let record = record?;
+                    progress.note(partition);
+                    log.push((record.offset, record::verify(record.value.as_deref().unwrap_or_default())));
+                }
             }
+            // The injected faults make a partition unavailable, but never corrupt data.
+            Some(Err(error)) if error.retryable() && !matches!(error, ReadError::Corrupt { .. }) => {
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            }
+            Some(Err(error)) => return Err(error),
         }
-        // A cluster in trouble is not asked in a circle.
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
-    log
 }
 
 /// `log` is the partition as it is in the end, in the order of its offsets.
 pub fn judge(verdict: &mut Verdict, partition: usize, seen: &Log, log: &Log) {
+    if seen.is_empty() {
+        verdict.skipped.add(|| format!("partition {partition}: no record was received"));
+    }
     let mut next = 0;
     for (offset, value) in seen {
         verdict.followed += 1;
         let at = || format!("partition {partition} offset {offset}");
         if *offset < next {
             verdict.backwards.add(at);
+        }
+        if log.get(log.partition_point(|(stored, _)| *stored < next)).is_some_and(|(due, _)| due < offset) {
+            verdict.skipped.add(|| format!("before {}", at()));
         }
         next = offset + 1;
         match log.binary_search_by_key(offset, |(offset, _)| *offset) {
@@ -104,8 +115,14 @@ pub fn judge(verdict: &mut Verdict, partition: usize, seen: &Log, log: &Log) {
 }
 
 impl Verdict {
-    pub fn faults(&self) -> [(&'static str, &Fault); 3] {
-        [("vanished", &self.vanished), ("changed", &self.changed), ("read backwards", &self.backwards)]
+    pub fn faults(&self) -> [(&'static str, &Fault); 5] {
+        [
+            ("vanished", &self.vanished),
+            ("changed", &self.changed),
+            ("read backwards", &self.backwards),
+            ("skipped by a reader", &self.skipped),
+            ("reader failed", &self.failed),
+        ]
     }
 }
 
@@ -113,7 +130,7 @@ impl Verdict {
 mod tests {
     use super::*;
 
-    fn found(seen: &[(i64, u64)]) -> [u64; 3] {
+    fn found(seen: &[(i64, u64)]) -> [u64; 5] {
         let log =
             |of: &[(i64, u64)]| of.iter().map(|(offset, sequence)| (*offset, Some((1, *sequence)))).collect::<Log>();
         let mut verdict = Verdict::default();
@@ -123,9 +140,11 @@ mod tests {
 
     #[test]
     fn what_readers_saw_must_still_be_there() {
-        assert_eq!(found(&[(0, 0), (1, 1), (7, 3)]), [0, 0, 0], "a gap that a reader skips is one of the log's");
-        assert_eq!(found(&[(0, 0), (3, 9)]), [1, 0, 0]);
-        assert_eq!(found(&[(0, 0), (1, 2)]), [0, 1, 0]);
-        assert_eq!(found(&[(0, 0), (1, 1), (1, 1)]), [0, 0, 1]);
+        assert_eq!(found(&[(0, 0), (1, 1), (2, 2), (7, 3)]), [0; 5], "a gap that a reader skips is one of the log's");
+        assert_eq!(found(&[(0, 0), (1, 1), (2, 2), (3, 9)]), [1, 0, 0, 0, 0]);
+        assert_eq!(found(&[(0, 0), (1, 2)]), [0, 1, 0, 0, 0]);
+        assert_eq!(found(&[(0, 0), (1, 1), (1, 1)]), [0, 0, 1, 0, 0]);
+        assert_eq!(found(&[(0, 0), (2, 2)]), [0, 0, 0, 1, 0]);
+        assert_eq!(found(&[]), [0, 0, 0, 1, 0]);
     }
 }

@@ -184,7 +184,10 @@ pub async fn run(setup: Setup) -> Result<Report> {
     }
     let mut given = followers::Verdict::default();
     for (partition, (seen, log)) in followers.stop().await?.iter().zip(&logs).enumerate() {
-        judge(&mut given, partition, seen, log);
+        match seen {
+            Ok(seen) => judge(&mut given, partition, seen, log),
+            Err(error) => given.failed.add(|| format!("partition {partition}: {error}")),
+        }
     }
     let kept = checker.finish();
     let operational = [
@@ -246,6 +249,9 @@ async fn build(setup: &Setup) -> Result<(World, Vec<String>)> {
     let faketime = clock::library();
     if faketime.is_none() {
         skipped.push("clock-jump: libfaketime is not installed (Debian's package: faketime)".to_owned());
+    }
+    if (1..3).contains(&setup.zones.names().len()) {
+        skipped.push("zone losses: they require three zones".to_owned());
     }
     for name in &names {
         let before = ["ip", "netns", "exec", name].map(str::to_owned).to_vec();

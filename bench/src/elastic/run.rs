@@ -154,6 +154,10 @@ async fn judge(
 ) -> Result<()> {
     let verdict = workload::judge(client, topic, partitions, promises).await?;
     let Verdict { acked, read, lost, duplicated, reordered, misplaced, corrupt, backwards, .. } = verdict;
+    anyhow::ensure!(
+        acked > 0 || report.errors > 0,
+        "no record of {topic} was acknowledged, so the run checked nothing"
+    );
     report.acked += acked;
     report.read_back += read;
     report.lost += lost.count;

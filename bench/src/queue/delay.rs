@@ -133,7 +133,8 @@ async fn one(
     rig.crash_leader(&timers).await?;
     tally.reach(records, || false).await;
     // A duplicate can follow the last record.
-    timeout(PATIENCE, admin.wait_until_acked(&timers, "__esker_timers")).await.ok().transpose()?;
+    let drained = timeout(PATIENCE, admin.wait_until_acked(&timers, "__esker_timers")).await.ok().transpose()?;
+    figures.push(Figure::violations(format!("timer topics that did not drain, {topic}"), drained.is_none().into()));
     let mut stored = 0;
     for partition in 0..PARTITIONS {
         stored += admin.list_offsets(topic, partition, Start::Latest).await?.high_watermark as u64;

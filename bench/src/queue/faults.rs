@@ -75,11 +75,12 @@ pub async fn moves(rig: &Rig, moves: u64) -> Result<Vec<Figure>> {
             produce(&rig.client, topic, RECORDS_PER_MOVE, Duration::from_millis(200), |n| record(first + n));
         tokio::try_join!(producing, moving)?;
     }
-    timeout(PATIENCE, admin.wait_until_acked(topic, NAME)).await.ok().transpose()?;
+    let drained = timeout(PATIENCE, admin.wait_until_acked(topic, NAME)).await.ok().transpose()?;
     workers.finish(&rig.client, &tally, records).await?;
     Ok(vec![
         Figure::violations("records delivered twice", tally.duplicates()),
         Figure::violations("records lost", tally.missing()),
+        Figure::violations("subscriptions whose backlog did not drain", drained.is_none().into()),
     ])
 }
 

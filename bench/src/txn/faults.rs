@@ -9,13 +9,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, Signal};
 
-/// Until `until`. All processes run again at the end. Gives how often each role was hit.
+/// Until `until`, and until each role was hit. All processes run again at the end. Gives how often each role was hit.
 pub async fn run(cluster: &mut Cluster, rng: &mut Rng, until: Instant) -> Result<BTreeMap<String, u64>> {
     let roles = ["metadata", "bookie", "gateway"];
     let mut hits = BTreeMap::new();
     for turn in 0.. {
         sleep(Duration::from_millis(500 + rng.below(2_000))).await;
-        if Instant::now() >= until {
+        if Instant::now() >= until && turn >= roles.len() {
             break;
         }
         let role = roles[turn % roles.len()];

@@ -116,6 +116,7 @@ pub async fn run(setup: Setup) -> Result<Report> {
     }
     let stored_segments = stored(&client, setup.partitions).await?;
     let verdict = judge::judge(&tellers, &read);
+    ensure!(verdict.committed > 0, "no transaction was committed, so the run checked nothing");
     cluster.stop_all().await?;
     Ok(Report { verdict, hits, copier_lives, stored_segments, settled_after_ms })
 }

@@ -1,7 +1,5 @@
 //! The native door knows clients by certificates and by tokens too.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use esker_client::{Client, ErrorCode, Identity, Start, Tokens};
@@ -11,6 +9,7 @@ use esker_metadata_core::rights::{Acl, Operation, Pattern, Permission, ResourceK
 use esker_types::Quorum;
 use esker_types::units::Interval;
 use rcgen::DnType;
+use tokio::sync::watch;
 
 use crate::consumers::eventually;
 use crate::kafka_listeners::{certificate, provider, token};
@@ -68,24 +67,34 @@ async fn a_native_client_shows_new_tokens_before_the_old_ones_end() {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("a clock").as_secs();
     let claims = |end: u64| format!(r#"{{"sub":"ann","iss":"https://id.example.com","aud":"esker","exp":{end}}}"#);
     let (good, late) = (token(&key, &claims(now + 600)), token(&key, &claims(now - 60)));
-    let asked = Arc::new(AtomicU32::new(0));
-    let (counted, shown) = (asked.clone(), good.clone());
-    let tokens = Tokens::new(move || {
-        counted.fetch_add(1, Ordering::Relaxed);
-        std::future::ready(Ok(shown.clone()))
-    });
-    let config = world.client_config(&["gateway-1"]);
-    let ann = within(Client::connect_by(config.clone(), Identity::Tokens(tokens))).await.expect("in");
+    let mut config = world.client_config(&["gateway-1"]);
+    config.connections_per_gateway = 1;
+    let connect = async || {
+        let (counter, asked) = watch::channel(0u32);
+        let shown = good.clone();
+        let tokens = Tokens::new(move || {
+            counter.send_modify(|count| *count += 1);
+            std::future::ready(Ok(shown.clone()))
+        });
+        (within(Client::connect_by(config.clone(), Identity::Tokens(tokens))).await.expect("in"), asked)
+    };
+    let (ann, _) = connect().await;
     ann.admin().create_topic("orders", 1, &[]).await.expect("hers");
-    // Open all the while: the connection stays, whoever has to log in again.
     let mut reader = ann.reader("orders", 0, Start::Earliest);
     within(reader.open()).await.expect("opens");
-    let connections = world.gateways["gateway-1"].server.addresses().quic;
-    // A request replaces the connection if this process stalled for longer than the login lasts.
-    eventually(async || ann.admin().describe_topic("orders").await.is_ok() && asked.load(Ordering::Relaxed) >= 8).await;
+    // An idle client never reconnects, so its fourth token shows that one connection outlived two sessions. If this
+    // process stalls until a session expires, the count starts again with a new client.
+    eventually(async || {
+        let (idle, mut asked) = connect().await;
+        let fourth = tokio::time::timeout(Duration::from_secs(3), asked.wait_for(|count| *count >= 4));
+        let outlived = fourth.await.is_ok_and(|count| count.is_ok());
+        idle.close().await;
+        outlived
+    })
+    .await;
     send(&producer(&ann), "orders", 0, 0..1).await;
     let fetched = within(reader.next()).await.expect("told").expect("readable");
-    assert_eq!(fetched.first_offset(), 0, "at {connections}");
+    assert_eq!(fetched.first_offset(), 0);
     for (why, refused) in [("late", late), ("broken", format!("{good}x"))] {
         let tokens = Tokens::new(move || std::future::ready(Ok(refused.clone())));
         let refused = within(Client::connect_by(config.clone(), Identity::Tokens(tokens))).await.expect_err(why);

@@ -142,6 +142,11 @@ impl Standalone {
     }
 }
 
+/// Reports that a test repeats a step. Unlike `eprintln!`, this is also shown if the test passes.
+pub fn report_retry(reason: &str) {
+    std::io::stderr().write_all(format!("RETRY {reason}\n").as_bytes()).expect("stderr is writable");
+}
+
 pub fn client(server: &str, ca: &Path, args: &[&str]) -> Command {
     let mut command = Command::new(ESKER);
     command.args(args).env("ESKER_SERVER", server).env("ESKER_CA", ca).stdin(Stdio::null());

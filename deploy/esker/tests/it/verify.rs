@@ -59,7 +59,11 @@ async fn checks_every_gateway_listener_zone_and_the_bucket() {
             let passed = checks(&run, "ok");
             let is_healthy =
                 ["nodes cluster", "conditions cluster"].iter().all(|check| passed.iter().any(|name| name == check));
-            if is_healthy { Ok(run) } else { Err(text(&run)) }
+            if is_healthy {
+                return Ok(run);
+            }
+            crate::support::report_retry("verify: a node did not respond in time, or a condition is active");
+            Err(text(&run))
         })
     };
     let (abandoned, unrelated) = ("esker-verify-1700000000-1", "esker-verify-1-2");

@@ -134,6 +134,7 @@ async fn the_loss_of_one_zone_stops_nothing_and_the_loss_of_two_pages() {
     let began = Instant::now();
     while !redirects_when_isolated(&mut cluster, &client).await {
         assert!(began.elapsed() < PATIENCE, "an isolated gateway keeps its producers waiting");
+        crate::support::report_retry("zones: the isolated gateway did not redirect its producer within 30 s");
     }
     let promises = load.stop().await.expect("every producer finishes");
     let verdict = workload::judge(&client, "orders", PARTITIONS, promises).await.expect("readable");

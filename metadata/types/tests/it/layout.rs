@@ -38,8 +38,11 @@ fn source_files_fit_a_readers_head() {
 #[test]
 fn no_large_or_binary_files() {
     let git = std::process::Command::new("git").args(["ls-files", "-z"]).current_dir(root()).output();
-    // Outside a checkout (a source archive) there is nothing to ask.
-    let Ok(listing) = git else { return };
+    let Some(listing) = git.ok().filter(|listing| listing.status.success()) else {
+        assert!(!root().join(".git").exists(), "`git ls-files` failed in a checkout");
+        println!("SKIP file sizes: this is not a git checkout");
+        return;
+    };
     for name in String::from_utf8_lossy(&listing.stdout).split('\0').filter(|n| !n.is_empty()) {
         if let Ok(meta) = std::fs::metadata(root().join(name)) {
             assert!(meta.len() <= 1 << 20, "{name} is larger than 1 MiB");

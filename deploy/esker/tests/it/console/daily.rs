@@ -37,7 +37,11 @@ fn positions(page: &str) -> Vec<Position> {
 fn page(browser: &mut Browser, url: &str) -> String {
     until_ok(url, || match browser.get(url) {
         page if page.status == 200 && !page.body.contains("not read") => Ok(page.body),
-        page => Err(format!("{} {}", page.status, page.body)),
+        page => {
+            assert!(matches!(page.status, 200 | 502..=504), "{url}: {} {}", page.status, page.body);
+            crate::support::report_retry("console: a partition was not read in time");
+            Err(format!("{} {}", page.status, page.body))
+        }
     })
 }
 

@@ -1,5 +1,5 @@
 //! Random schedules against a small cluster: nothing acked is lost, doubled or moved. The simulator does the heavy
-//! breaking; this finds the plain mistakes in a second.
+//! breaking; this finds the plain mistakes in seconds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,6 +10,9 @@ use esker_types::{AllRules, Entry, EntryKind, Offset, Quorum, Rule, Rules, Segme
 use esker_wire::batch::split;
 
 use super::world::*;
+
+/// Enough to reach every expected case.
+const SEEDS: u64 = 300;
 
 /// (client, sequence) at each offset, read from the holders that metadata names.
 fn log<R: Rules>(world: &mut World<R>) -> BTreeMap<Offset, (i64, i32)> {
@@ -106,7 +109,7 @@ fn check<R: Rules>(seed: u64, world: &mut World<R>) {
 
 #[test]
 fn nothing_acked_is_lost_doubled_or_moved() {
-    let seeds = std::env::var("ESKER_CHAOS_SEEDS").ok().and_then(|s| s.parse().ok()).unwrap_or(60);
+    let seeds = std::env::var("ESKER_CHAOS_SEEDS").ok().and_then(|s| s.parse().ok()).unwrap_or(SEEDS);
     let first = std::env::var("ESKER_CHAOS_FIRST").ok().and_then(|s| s.parse().ok()).unwrap_or(0);
     let (mut acks, mut seen) = (0, BTreeMap::<&str, u32>::new());
     for seed in first..first + seeds {
@@ -118,7 +121,7 @@ fn nothing_acked_is_lost_doubled_or_moved() {
         }
     }
     println!("{seeds} seeds, {acks} acks, {seen:?}");
-    if seeds >= 300 {
+    if seeds >= SEEDS {
         for what in
             ["crash", "unknown outcome", "handover", "roll", "put-intent", "write back", "transfer", "duplicate"]
         {
