@@ -11,16 +11,6 @@ from pathlib import Path
 from panels import BAD, GOOD, WARN, Json, dashboard, graph, query, row, stat, states, variable
 
 HERE = Path(__file__).resolve().parent
-# Series that only newer programs have: their panels say so where there are none.
-EXPECTED = {
-    "esker_build_info": ("version",),
-    "esker_client_bytes_total": ("client", "direction"),
-    "esker_topic_appended_bytes_total": ("topic", "door"),
-    "esker_topic_read_bytes_total": ("topic", "door"),
-    "esker_topic_stored_bytes": ("topic", "tier"),
-    "esker_topic_tier_read_bytes_total": ("topic", "tier"),
-    "esker_zone_sent_bytes_total": ("zone", "to"),
-}
 NEWER = "No data yet, or this version of Esker lacks the metric"
 NO_BUCKET = "No bucket is set"
 

@@ -75,6 +75,7 @@ async function open(options) {
 
 // What is looked for would be seen.
 const proof = await browser.newPage();
+proof.setDefaultTimeout(PATIENCE);
 const ran = proof.waitForEvent("dialog").then((dialog) => dialog.dismiss());
 await proof.setContent(decodeURIComponent(EVIL));
 await ran;

@@ -12,11 +12,6 @@ from typing import Any
 from prometheus import Prometheus, Series
 
 GRAFANA = Path(__file__).resolve().parent.parent / "grafana"
-sys.path.insert(0, str(GRAFANA))
-
-from build import EXPECTED  # noqa: E402
-
-SERIES = re.compile(r"\b(?:esker_\w+|up)\b")
 SHOWN_SECONDS = 60
 
 
@@ -39,25 +34,27 @@ def shows(found: Series) -> bool:
     return any(not math.isnan(float(value)) for series in found for _, value in series["values"])
 
 
-def check(prometheus: Prometheus, pace: int, idle: bool) -> str:
-    """Each query must be taken, and give numbers. On an idle cluster a panel may be empty if it says why."""
-    there, unknown, shown, wrong = set(prometheus.ask("label/__name__/values")), set(), 0, []
-    for name, panel in panels():
-        explained = "noValue" in panel["fieldConfig"]["defaults"]
-        assert panel["description"], f"{name}: nobody says what to look for"
-        for target in panel["targets"]:
-            query = filled(target["expr"], pace)
-            found = prometheus.lately(query, SHOWN_SECONDS, pace)
-            missing = set(SERIES.findall(query)) - there
-            if missing and missing <= EXPECTED.keys() and explained:
-                unknown |= missing
-            elif shows(found) or idle and (found or explained):
-                shown += 1
-            else:
-                wrong.append(f"{name}: nothing from {query}" + (f"; there is no {missing}" if missing else ""))
-    assert not wrong, "\n".join(wrong)
-    skipped = f"; SKIP  what this program does not tell: {', '.join(sorted(unknown))}" if unknown else ""
-    return f"{shown} queries of the dashboards show something{skipped}"
+class Queries:
+    """Each query must return numbers at some time. On an idle cluster a panel may be empty if it explains why."""
+
+    def __init__(self, prometheus: Prometheus, pace: int, idle: bool) -> None:
+        self.prometheus, self.pace, self.idle = prometheus, pace, idle
+        self.shown: set[str] = set()
+
+    def empty(self) -> list[str]:
+        """Runs the queries that have had no data so far, and returns those that still have none."""
+        empty = []
+        for name, panel in panels():
+            explained = "noValue" in panel["fieldConfig"]["defaults"]
+            assert panel["description"], f"{name} has no description"
+            for query in (filled(target["expr"], self.pace) for target in panel["targets"]):
+                if (label := f"{name}: {query}") not in self.shown:
+                    found = self.prometheus.lately(query, SHOWN_SECONDS, self.pace)
+                    if shows(found) or self.idle and (found or explained):
+                        self.shown.add(label)
+                    else:
+                        empty.append(label)
+        return empty
 
 
 def choices(prometheus: Prometheus, pace: int) -> None:

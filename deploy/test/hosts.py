@@ -13,11 +13,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NoReturn
 
+from checkout import skipped
+
 # Where systemd-nspawn may put its processes: cgroups of version 2, beside older ones or alone.
 HIERARCHIES = (Path("/sys/fs/cgroup/unified"), Path("/sys/fs/cgroup/systemd"), Path("/sys/fs/cgroup"))
 TOOLS = {"debootstrap": "debootstrap", "systemd-nspawn": "systemd-container", "ip": "iproute2", "dpkg-deb": "dpkg", "strip": "binutils"}
 INCLUDED = "systemd,systemd-sysv,dbus,ca-certificates"
-BOOT_SECONDS = 120
+BOOT_SECONDS = 300
 # No more than a bound: bookies want free space.
 MEMORY = "16G"
 # A shell of root on the host whose first process is named; its command follows.
@@ -26,7 +28,7 @@ INSIDE = "ESKER_TEST_ALONE"
 
 
 def skip(why: str) -> NoReturn:
-    print(f"SKIP  deploy/test/{Path(sys.argv[0]).name}: {why}")
+    skipped(why)
     sys.exit(0)
 
 
@@ -137,7 +139,8 @@ class Host:
     def wait(self) -> None:
         """Until systemd has started all that it wants to."""
         deadline = time.monotonic() + BOOT_SECONDS
-        while time.monotonic() < deadline and self.process.poll() is None:
+        while self.process.poll() is None:
+            assert time.monotonic() < deadline, f"{self.address} has not booted after {BOOT_SECONDS} s: {self.log.read_text()[-300:]!r}"
             if self.begun():
                 state = self.run("systemctl is-system-running", check=False).strip()
                 if state in ("running", "degraded"):

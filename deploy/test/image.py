@@ -5,14 +5,12 @@ import re
 import shutil
 import signal
 import subprocess
-import time
 from pathlib import Path
 
-from hosts import copy
+from hosts import copy, until
 
 RECIPE = Path(__file__).resolve().parent.parent / "package/Containerfile"
 ADDRESS = "127.0.0.9"
-START_SECONDS = 30
 
 
 def instructions() -> dict[str, list[str]]:
@@ -44,10 +42,10 @@ def image(packages: list[Path], version: str, folder: Path, debian: Path) -> Non
         server = subprocess.Popen([*inside, "standalone", "--data=/var/lib/esker/all", *doors], stdout=log, stderr=log)
     try:
         client = [f"--server={ADDRESS}:4433", "--ca=/var/lib/esker/all/tls/ca.pem"]
-        deadline = time.monotonic() + START_SECONDS
-        while subprocess.run([*inside, "topic", "create", "greetings", *client], stderr=subprocess.DEVNULL).returncode != 0:
-            assert server.poll() is None and time.monotonic() < deadline, (folder / "image.log").read_text()
-            time.sleep(0.2)
+        health = [*inside, "health", "--ready", f"--http={ADDRESS}:8080"]
+        until("the server is ready", lambda: server.poll() is not None or subprocess.run(health, capture_output=True).returncode == 0)
+        assert server.poll() is None, (folder / "image.log").read_text()
+        subprocess.run([*inside, "topic", "create", "greetings", *client], check=True, stderr=subprocess.DEVNULL)
         subprocess.run([*inside, "produce", "greetings", *client], input=b"hello\n", check=True, stderr=subprocess.DEVNULL)
         read = [*inside, "consume", "greetings", "--from=earliest", "--to-end", *client]
         assert subprocess.run(read, stdout=subprocess.PIPE, check=True).stdout == b"hello\n"

@@ -4,7 +4,6 @@ import json
 import os
 import re
 import shutil
-import socket
 import subprocess
 import time
 import urllib.error
@@ -13,8 +12,11 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-ALERTS = Path(__file__).resolve().parent.parent / "alerts"
-PATIENCE = 60.0
+from checkout import ROOT
+from harness.addresses import free_address, joined
+from harness.failure import PATIENCE
+
+ALERTS = ROOT / "deploy/alerts"
 Series = list[dict[str, Any]]
 
 
@@ -40,12 +42,6 @@ def programs(cache: Path) -> Path:
     return unpacked
 
 
-def free_port() -> int:
-    with socket.socket() as found:
-        found.bind(("127.0.0.1", 0))
-        return int(found.getsockname()[1])
-
-
 def listed(nodes: dict[str, str]) -> str:
     """nodes.yml with the addresses that its examples stand for; those that stand for none are left out."""
     lines = []
@@ -66,7 +62,7 @@ class Prometheus:
             settings, changed = re.subn(r"_interval: \d+s", f"_interval: {pace}s", (folder / "prometheus.yml").read_text())
             assert changed == 2, "prometheus.yml has no pace for scrapes and rules"
             (folder / "prometheus.yml").write_text(settings)
-        self.folder, self.address, self.log = folder, f"127.0.0.1:{free_port()}", folder / "log"
+        self.folder, self.address, self.log = folder, joined(free_address()), folder / "log"
         command: list[str | Path] = [at / "prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data"]
         with self.log.open("w") as log:
             self.process = subprocess.Popen([*command, f"--web.listen-address={self.address}"], stdout=log, stderr=log)
@@ -86,7 +82,7 @@ class Prometheus:
     def ask(self, what: str, **words: str) -> Any:
         """An answer's data; a query that is refused raises `ValueError` with Prometheus' own words."""
         try:
-            with urllib.request.urlopen(f"http://{self.address}/api/v1/{what}?{urllib.parse.urlencode(words)}", timeout=30) as answer:
+            with urllib.request.urlopen(f"http://{self.address}/api/v1/{what}?{urllib.parse.urlencode(words)}", timeout=PATIENCE) as answer:
                 return json.load(answer)["data"]
         except urllib.error.HTTPError as refused:
             raise ValueError(json.load(refused)["error"]) from None

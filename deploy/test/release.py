@@ -65,7 +65,8 @@ class Release:
         """Installs cert-manager's CRDs, and issues the certificates that the chart requests."""
         # The files are Helm templates, but only in their labels.
         lines = [line for file in definitions for line in ("---", *file.read_text().splitlines()) if "{{" not in line]
-        self.run("kubectl create --filename=- && kubectl wait --for=condition=Established crd --all", "\n".join(lines))
+        self.run("kubectl create --filename=-", "\n".join(lines))
+        self.run("until kubectl get certificates,issuers; do sleep 0.2; done")
         for name, data in issuer.issue(self.helm.render(*self.settings), self.folder).items():
             self.secret(name, data)
         self.run("mkdir tls && cp esker-ca.crt tls/ca.pem")
