@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import hosts
+from checkout import ROOT
 
 Object = dict[str, Any]
-ROOT = Path(__file__).resolve().parent.parent.parent
 CHART = ROOT / "deploy/helm/esker"
 HELM = "helm.sh/helm/v4/cmd/helm@v4.2.0"
 # Kubernetes' own kinds, from the oldest version that the chart allows to the newest that the checker knows.
@@ -98,7 +98,7 @@ def definition_of(group: str, kind: str) -> Path | None:
 class Schemas:
     def __init__(self) -> None:
         self.known: dict[tuple[str, str], Any] = {}
-        self.left_out: set[str] = set()
+        self.left_out: dict[str, str] = {}
         self.passed: set[str] = set()
 
     def check(self, objects: list[Object]) -> None:
@@ -110,7 +110,7 @@ class Schemas:
                 continue
             self.passed.add(text)
             if group == UNKNOWN:
-                self.left_out.add(made["kind"])
+                self.left_out[made["kind"]] = "its definition is not available"
                 continue
             if group in OTHERS:
                 self.check_other(made, group)
@@ -122,7 +122,7 @@ class Schemas:
     def check_other(self, made: Object, group: str) -> None:
         validator = self.validator(group, made["kind"], made["apiVersion"].rpartition("/")[2])
         if validator is None:
-            self.left_out.add(made["kind"])
+            self.left_out[made["kind"]] = "its definition requires Go and a module proxy"
             return
         validator.validate(made)
 

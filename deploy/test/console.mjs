@@ -81,6 +81,7 @@ await proof.setContent(decodeURIComponent(EVIL));
 await ran;
 await proof.close();
 
+const advice = new Set();
 for (const colorScheme of ["light", "dark"]) {
   for (const width of [1280, 390]) {
     // A quick run has each theme and each width once.
@@ -100,11 +101,15 @@ for (const colorScheme of ["light", "dark"]) {
       const { violations } = await page.evaluate(() => globalThis.axe.run());
       for (const { id, impact, help, nodes } of violations) {
         if (["serious", "critical"].includes(impact)) tell(`${at}: ${id}: ${help}: ${nodes[0].target}`);
+        else advice.add(id);
       }
     }
     await context.close();
   }
 }
+
+if (advice.size === 0) tell("axe has no minor or moderate findings any more: remove their tolerance");
+else console.log(`TOLERATED  deploy/test/console: accessibility findings that axe rates below serious: ${[...advice].sort().join(", ")}`);
 
 // Keys alone: from the overview to a partition that moves, and to a group that reads again.
 const context = await open({ viewport: { width: 1280, height: 844 } });

@@ -143,7 +143,8 @@ class Host:
             assert time.monotonic() < deadline, f"{self.address} has not booted after {BOOT_SECONDS} s: {self.log.read_text()[-300:]!r}"
             if self.begun():
                 state = self.run("systemctl is-system-running", check=False).strip()
-                if state in ("running", "degraded"):
+                assert state != "degraded", self.run("systemctl --failed")
+                if state == "running":
                     return
             time.sleep(0.2)
         skip(f"systemd does not start in a container here: {self.log.read_text()[-300:]!r}")

@@ -160,7 +160,7 @@ def born(cloud: Cloud, program: Path, nodes: dict[str, str], say: Callable[[str]
 def secured(cloud: Cloud) -> None:
     cloud.administrator("echo secret | esker user set ann --admin true --new-password-file -")
     told = cloud.administrator("cp /root/tls/ca.pem /tmp; ! esker topic list --ca /tmp/ca.pem")
-    assert "orders" not in told, told
+    assert "orders" not in told and "authentication" in told, told
     kcat = ["kcat", "-L", "-m", "30", "-b", cloud.rendered["outputs"]["kafka_bootstrap_servers"], "-Xsecurity.protocol=SASL_SSL"]
     kcat += [f"-Xssl.ca.location={cloud.folder}/mine/tls/ca.pem", "-Xsasl.mechanism=SCRAM-SHA-512", "-Xsasl.username=ann"]
     done = subprocess.run([*kcat, "-Xsasl.password=secret"], capture_output=True, text=True)

@@ -66,7 +66,9 @@ class Terraform:
         if self.program is None:
             skip("there is neither terraform nor micromamba to install it")
         Path(self.environment["TF_CLI_CONFIG_FILE"]).write_text(settings)
-        if self("init", "-input=false", check=False).returncode != 0:
+        done = self("init", "-input=false", check=False)
+        if done.returncode != 0:
+            assert not settings and "Failed to query available provider packages" in done.stderr, done.stderr
             skip("terraform finds no provider for AWS: neither its registry nor conda-forge can be reached")
 
     def __call__(self, *words: str, check: bool = True, folder: str = ".") -> subprocess.CompletedProcess[str]:

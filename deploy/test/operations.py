@@ -2,9 +2,9 @@
 
 import re
 
-import chart
+from checkout import ROOT, say
+from harness.load import NativeLoad
 from hosts import until
-from load import Load
 from release import Release
 
 RATE = 500
@@ -13,7 +13,7 @@ ALL_IS_WELL = "until esker cluster check; do sleep 0.5; done"
 
 def blocks() -> dict[str, str]:
     """Of install/kubernetes.md, by a word of each."""
-    section = (chart.ROOT / "deploy/docs/install/kubernetes.md").read_text()
+    section = (ROOT / "deploy/docs/install/kubernetes.md").read_text()
     found = re.findall(r"^```bash\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
     words = ("tls init", "disk-esker-bookie-1", "disk-esker-metadata-1")
     return {word: next(block for block in found if word in block) for word in words}
@@ -34,8 +34,10 @@ def careful_upgrade(release: Release) -> str:
     release.wait()
     assert {pod.role for pod in deleted} <= {"admin", "init", "roller"}, f"restarted automatically: {deleted}"
     release.run(f"esker topic create careful --partitions 8; {ALL_IS_WELL}")
-    load = Load(release.folder, release.client_environment(), "careful", RATE)
-    release.run(f"{chart.ROOT}/deploy/package/esker-roll --settle 2 --restart 'kubectl delete pod {{name}}' | tee roll.log >&2")
+    load = NativeLoad(release.folder, release.client_environment(), "careful", RATE)
+    load.start()
+    load.wait_for_reads()
+    release.run(f"{ROOT}/deploy/package/esker-roll --settle 2 --restart 'kubectl delete pod {{name}}' | tee roll.log >&2")
     roles = [pod.role for pod in deleted if pod.role not in ("admin", "init", "roller")]
     assert roles == ["metadata"] * 3 + ["bookie"] * 3 + ["gateway"] * 3, roles
     return load.finish()
@@ -50,6 +52,7 @@ def lost_disks(release: Release, topic: str, records: str) -> None:
     # If the bookie starts before `node forget` has succeeded, it rejects the empty disk.
     refused = next(pod.faults for pod in release.kubelet.live() if pod.name == "esker-bookie-1")
     assert set(refused) <= {"exited with status 1"}, refused
+    say(f"the bookie rejected its empty disk {len(refused)} times before it was forgotten")
     refused.clear()
     assert release.run(f"esker consume {topic} --from earliest --to-end | sort -n") == records
     members = release.run("esker metadata list")

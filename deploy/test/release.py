@@ -50,13 +50,10 @@ class Release:
             (folder / name).chmod(0o755)
         path = f"{folder}/bin:{Path(helm.program).parent}:{os.environ['PATH']}"
         self.environment = {**helm.environment, "PATH": path, "HOME": str(folder)}
-        store = program.with_name("esker-bench")
-        self.has_bucket = store.is_file()
-        if self.has_bucket:
-            command = [str(store), "s3", "--listen", BUCKET_SERVER.removeprefix("http://"), "--bucket", "b"]
-            subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-            self.settings += [f"--set=bucket.url={BUCKET}", "--set=bucket.credentials=bucket"]
-            self.secret("bucket", {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b"})
+        store = [str(program.with_name("esker-bench")), "s3", "--listen", BUCKET_SERVER.removeprefix("http://"), "--bucket", "b"]
+        subprocess.Popen(store, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.settings += [f"--set=bucket.url={BUCKET}", "--set=bucket.credentials=bucket"]
+        self.secret("bucket", {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b"})
 
     def secret(self, name: str, data: dict[str, str]) -> None:
         self.api.call("POST", f"{apiserver.NAMESPACE}/secrets", {"metadata": {"name": name}, "stringData": data})

@@ -1,24 +1,22 @@
 """`helm upgrade` under load, while every pod gets a new IP address and CoreDNS keeps answering with the old one."""
 
 import contextlib
-import json
+import ctypes
 import socket
-import subprocess
-import sys
 import threading
 import time
-from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
-import pods
+from checkout import say
+from harness.load import NativeLoad
 from hosts import until
 from kubelet import Pod
-from load import Load
-from release import AS_CLIENT, Release
+from release import Release
 
 DNS_SECONDS = 30
 PAUSE_SECONDS_MAX = 3
 PARTITIONS = 8
-RATE = 500
+NATIVE_RATE, KAFKA_RATE = 500, 200
 ROLES = ("metadata", "bookie", "gateway")
 
 
@@ -55,14 +53,30 @@ class StaleNames:
             file.with_suffix(".new").rename(file)
 
 
-def under_load(release: Release, say: Callable[[str], None]) -> None:
+def enter_client_pod() -> None:
+    """Moves this thread, and the threads that it starts, into the network namespace of the client pod."""
+    with open("/run/netns/client") as namespace:
+        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
+            raise OSError(ctypes.get_errno(), "cannot enter the client pod's network namespace")
+
+
+def under_load(release: Release) -> None:
     """The two image tags hold the same binary."""
+    # librdkafka is available only after `chart.inside`.
+    from harness.kafka_load import KafkaLoad
+
     release.run(f"for topic in native kafka; do esker topic create $topic --partitions {PARTITIONS}; done")
-    native = Load(release.folder, release.client_environment(), "native", RATE)
-    with (release.folder / "librdkafka.log").open("w") as log:
-        command = [*AS_CLIENT, sys.executable, "-B", str(pods.HERE / "kafka_load.py"), "kafka", str(PARTITIONS)]
-        kafka = subprocess.Popen(command, cwd=release.folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
-    assert kafka.stdout is not None and kafka.stdout.readline() == "running\n", (release.folder / "librdkafka.log").read_text()
+    native = NativeLoad(release.folder, release.client_environment(), "native", NATIVE_RATE)
+    config = {"bootstrap.servers": "esker:9092", "security.protocol": "SASL_SSL", "ssl.ca.location": str(release.folder / "tls/ca.pem"),
+              "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "ann", "sasl.password": "secret", "log_level": 0}
+    kafka = KafkaLoad(config, "kafka", PARTITIONS, KAFKA_RATE, group={"group.id": "kafka"})
+    client_pod = ThreadPoolExecutor(1, initializer=enter_client_pod)
+    for load in (native, kafka):
+        client_pod.submit(load.start).result()
+        load.wait_for_reads()
+    # The first records also waited for the clients to start.
+    kafka.wait_for_reads()
+    began = time.monotonic()
     stale, before = StaleNames(release), {pod.name: pod.address for pod in release.kubelet.live() if pod.role in ROLES}
     release.kubelet.on_delete = stale.on_delete
     release.kubelet.deleted.clear()
@@ -72,7 +86,6 @@ def under_load(release: Release, say: Callable[[str], None]) -> None:
                 "$(kubectl get sts esker-$role -o jsonpath={.spec.replicas}) sts/esker-$role --timeout=5m; done")
     until("all names resolve to the new addresses", lambda: len(stale.seconds) == len(before))
     release.kubelet.on_delete = lambda pod: None
-    seen = json.loads(kafka.communicate()[0])
 
     after = {pod.address for pod in release.kubelet.live()}
     assert not after & set(before.values()), "a pod kept its IP address"
@@ -82,10 +95,9 @@ def under_load(release: Release, say: Callable[[str], None]) -> None:
     assert [pod.role for pod in release.kubelet.pods.values()].count("init") == 2, "the new version's init job did not run"
     times = ", ".join(f"{name.removeprefix('esker-')} {seconds:.0f} s" for name, seconds in sorted(stale.seconds.items()))
     say(f"upgraded: {len(before)} pods have new IP addresses; stale DNS: {times}")
-    say(f"librdkafka: {seen['sent']} records, {seen['lost']} lost, {seen['duplicated']} duplicated, {len(seen['errors'])} client errors; "
-        f"slowest ack {seen['ack']:.1f} s, slowest delivery {seen['read']:.1f} s")
-    say(f"native client: {native.finish()}")
+    for load in (native, kafka):
+        say(f"{load.topic} API: {client_pod.submit(load.finish).result()}; slowest delivery {load.slowest_delivery(began):.1f} s")
     assert min(stale.seconds.values()) >= DNS_SECONDS, "DNS was not stale for as long as the drill requires"
-    assert seen["sent"] and not (seen["lost"] or seen["duplicated"] or seen["errors"]), seen["errors"][:10]
-    pause = max(seen["ack"], seen["read"], native.slowest)
+    slowest_ack = max(ack.acked - ack.sent for ack in kafka.acks if ack.acked >= began)
+    pause = max(slowest_ack, kafka.slowest_delivery(began), native.slowest_delivery(began))
     assert pause <= PAUSE_SECONDS_MAX, f"a record was delayed by {pause:.1f} s, above the limit of {PAUSE_SECONDS_MAX} s"
