@@ -11,9 +11,9 @@ from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
 
-import audit
 from cluster import USER, Cluster
 from drill import ROOT, TIMEOUT, Drill, Failed, Skipped, kill, wait
+from harness import kafka_load
 
 JAVA = ["java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
 CONNECT_PORT = 14800
@@ -28,8 +28,8 @@ def class_path(project: str, libraries: str) -> str:
         if not (clients / libraries).is_dir():
             pom = ROOT / "bench/kafka" / project / "pom.xml"
             download = ["mvn", "-B", "-q", "-f", str(pom), "dependency:copy-dependencies", f"-DoutputDirectory={clients / libraries}"]
-            if subprocess.run(download, capture_output=True).returncode:
-                raise Skipped(f"Maven cannot download the dependencies of {pom}")
+            if (done := subprocess.run(download, capture_output=True, text=True)).returncode:
+                raise Failed(f"Maven cannot download the dependencies of {pom}: {done.stdout[-600:]}")
     return f"{clients / libraries}/*"
 
 
@@ -118,7 +118,7 @@ class Applications:
 
     def output(self, cluster: Cluster) -> tuple[list[str], Counter[str]]:
         """The lines that Connect has copied, and the latest count of each word."""
-        records = audit.read(cluster.client(), [("lines", 0), ("counts", 0)])
+        records = kafka_load.read(cluster.client(), [("lines", 0), ("counts", 0)])
         counts = Counter({record.key: int(record.value) for record in records if record.topic == "counts"})
         return [record.value for record in records if record.topic == "lines"], counts
 

@@ -3,11 +3,13 @@
 import contextlib
 import os
 import random
+import re
 import shutil
 import socket
 import subprocess
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
@@ -15,6 +17,8 @@ ROOT = Path(__file__).resolve().parents[2]
 # Seconds to wait for a step that has no bar of its own.
 TIMEOUT = 90.0
 RESERVATION_PORT = 14000
+# Linux shares the CPU between sessions, so each server gets its own, as a service would. It still ends if the drill is killed.
+AS_SERVICE = ["setsid", "setpriv", "--pdeathsig", "KILL"]
 
 
 class Failed(Exception):
@@ -32,13 +36,15 @@ class Drill:
         self.directory = Path(tempfile.mkdtemp(prefix=f"esker-drill-{name}-"))
         self.started = time.monotonic()
         self.results: list[tuple[str, str, str, bool]] = []
+        self.tolerated: Counter[str] = Counter()
         programs = self.directory / "bin"
         programs.mkdir()
+        self.esker = programs / "esker"
         # A rebuild during the drill must not change the binary that restarted nodes run.
         try:
-            os.link(esker, programs / "esker")
+            os.link(esker, self.esker)
         except OSError:
-            shutil.copy(esker, programs / "esker")
+            shutil.copy(esker, self.esker)
         # The caller's ESKER_*, AWS_* and proxy variables could point commands at another cluster or bucket.
         self.environment = {"PATH": f"{programs}:{os.environ['PATH']}", "HOME": str(self.directory), "AWS_EC2_METADATA_DISABLED": "true"}
 
@@ -55,12 +61,9 @@ class Drill:
     def spawn(self, command: Sequence[str], log: Path, environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
         """Starts a process in the directory of its log. It is killed when the drill ends."""
         merged = {**self.environment, **environment}
-        # Linux shares the CPU between sessions, so each server gets its own, as a service would. It still ends if the drill is killed.
-        tied = ["setpriv", "--pdeathsig", "KILL", *command]
         with log.open("ab") as out:
-            process = subprocess.Popen(
-                tied, cwd=log.parent, env=merged, stdin=subprocess.DEVNULL, stdout=out, stderr=out, start_new_session=True
-            )
+            process = subprocess.Popen([*AS_SERVICE, *command], cwd=log.parent, env=merged, stdin=subprocess.DEVNULL, stdout=out,
+                                       stderr=out)
         self.cleanup.callback(kill, process)
         return process
 
@@ -94,6 +97,21 @@ class Drill:
         example = f" (first: {found[0]})" if found else ""
         self.result(what, f"{len(found)}{total}{example}", "0", not found and of != 0)
 
+    def tolerate(self, what: str) -> None:
+        self.tolerated[what] += 1
+
+    def errors(self, what: str, errors: Sequence[str], expected: Mapping[str, str] | None = None) -> None:
+        """`expected` maps a pattern of errors that the drill's fault can cause to the reason. Any other error is a miss."""
+        unexpected = []
+        for error in errors:
+            if reasons := [reason for pattern, reason in (expected or {}).items() if re.search(pattern, error)]:
+                self.tolerate(f"{what}: {reasons[0]}")
+            else:
+                unexpected.append(error)
+        for error, count in Counter(unexpected).most_common(20):
+            self.step(f"{count} x {error}")
+        self.none(what, unexpected)
+
     def within(self, what: str, seconds: float, bar: float) -> None:
         self.result(what, f"{seconds:.1f} s", f"at most {bar:g} s", seconds <= bar)
 
@@ -105,6 +123,8 @@ class Drill:
         width = max((len(what) for what, *_ in self.results), default=0)
         for what, measured, bar, met in self.results:
             print(f"{'ok  ' if met else 'MISS'}  {what:{width}}  {measured}  [bar: {bar}]")
+        for what, count in self.tolerated.items():
+            print(f"TOLERATED  drill {self.name}: {what} ({count} x)")
         passed = bool(self.results) and all(met for *_, met in self.results)
         print(f"{'PASS' if passed else 'FAIL'}  drill {self.name}, {self.elapsed():.0f} s")
         if passed and not keep:

@@ -2,7 +2,6 @@
 
 import contextlib
 import secrets
-import threading
 import time
 from collections.abc import Container, Iterable, Mapping
 from typing import Any, NamedTuple
@@ -10,6 +9,7 @@ from typing import Any, NamedTuple
 from confluent_kafka import AcknowledgeType, KafkaError, KafkaException, Producer, ShareConsumer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 from drill import TIMEOUT, Drill, Failed, eventually
+from harness.load import Clients
 
 SHARE_CONFIGS = {"share.auto.offset.reset": "earliest", "share.heartbeat.interval.ms": "1000", "share.isolation.level": "read_committed"}
 
@@ -50,23 +50,22 @@ def configure_group(client: Mapping[str, Any], group: str, configs: Mapping[str,
     admin.incremental_alter_configs([resource])[resource].result()
 
 
-class ShareGroup:
+class ShareGroup(Clients):
     """Members that consume until `stop`. The records named in `rejects` become dead letters."""
 
     def __init__(
         self, drill: Drill, client: Mapping[str, Any], group: str, topic: str, members: int = 1, rejects: Container[str] = ()
     ) -> None:
+        super().__init__()
         # The first word of each delivery's value.
         self.received: list[str] = []
-        self.errors: list[str] = []
-        self.topic, self.rejects, self.stopping = topic, rejects, threading.Event()
+        self.topic, self.rejects = topic, rejects
         self.config = {**client, "group.id": group, "share.acknowledgement.mode": "explicit", "reconnect.backoff.max.ms": 1000}
         # librdkafka can repeat an empty fetch once per partition before it asks another gateway.
         self.config["fetch.wait.max.ms"] = 50
-        self.threads = [threading.Thread(target=self.consume, daemon=True) for _ in range(members)]
-        drill.cleanup.callback(self.stopping.set)
-        for thread in self.threads:
-            thread.start()
+        drill.cleanup.callback(self.abandon)
+        for _ in range(members):
+            self.spawn(self.consume)
 
     def consume(self) -> None:
         with contextlib.closing(ShareConsumer(self.config)) as consumer:
@@ -97,8 +96,3 @@ class ShareGroup:
         wanted = set(names)
         eventually(lambda: wanted <= set(self.received), timeout)
         return sorted(wanted - set(self.received))
-
-    def stop(self) -> None:
-        self.stopping.set()
-        for thread in self.threads:
-            thread.join(TIMEOUT)

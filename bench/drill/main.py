@@ -1,6 +1,7 @@
 """Runs one drill and exits with status 1 if a result misses its bar."""
 
 import argparse
+import filecmp
 import os
 import signal
 import sys
@@ -16,6 +17,7 @@ import undelete
 import upgrade
 import zones
 from drill import ROOT, Drill, Failed, Skipped
+from harness.failure import Failure
 
 DRILLS = {
     "zones": zones.run,
@@ -40,6 +42,8 @@ def main() -> int:
     args = parser.parse_args()
     if not args.esker.is_file():
         parser.error(f"{args.esker} does not exist: run `cargo build --release`, or pass --esker")
+    if args.name == "upgrade" and (not args.old or not args.old.is_file() or filecmp.cmp(args.old, args.esker, shallow=False)):
+        parser.error("`upgrade` requires --old with the binary of an earlier release")
     if args.name == "chart-upgrade":
         helm = str(ROOT / "deploy/test/helm")
         os.execv(helm, [helm, "--drill", str(args.esker)])
@@ -55,7 +59,7 @@ def main() -> int:
         print(f"SKIP  drill {args.name}: {reason}")
         drill.remove_files()
         return 0
-    except Failed as reason:
+    except (Failed, Failure) as reason:
         drill.result("all steps completed", f"no: {reason}", "yes", False)
     except (Exception, KeyboardInterrupt):
         traceback.print_exc()

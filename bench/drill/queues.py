@@ -8,10 +8,10 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any
 
-import audit
 from cluster import Cluster
 from confluent_kafka import Consumer, Producer
 from drill import TIMEOUT, Drill, Failed, eventually, wait
+from harness import kafka_load
 from jobs import SHARE_CONFIGS, Job, ShareGroup, configure_group, produce
 from store import CloudStore
 
@@ -44,7 +44,7 @@ ACLS = {
 def run(drill: Drill) -> None:
     store = CloudStore(drill)
     cluster = Cluster(drill, store, zones={"metadata": "a", "gateway": "ab"})
-    cluster.settings["gateway"] |= {"objects.concurrency": 16, "objects.scrub-interval": "0s"}
+    cluster.settings |= {"gateway.objects.concurrency": 16, "gateway.objects.scrub-interval": "0s"}
     key = cluster.back_up_credentials()
     cluster.bootstrap()
     create(cluster)
@@ -155,7 +155,7 @@ def check_back(cluster: Cluster, prepared: dict[str, int]) -> None:
     wait("a check-back for each prepared record", poll, CHECK_BACK_TIMEOUT)
     consumer.close()
     drill.holds("check-backs name the offsets of the prepared records", asked == prepared)
-    drill.none("undecided records forwarded", audit.read(cluster.client(), [(PAID, 0)]))
+    drill.none("undecided records forwarded", kafka_load.read(cluster.client(), [(PAID, 0)]))
     produce(producer(cluster), OUTBOX, [Job(f"decide-{name}", headers={decisions[name]: offset}) for name, offset in asked.items()])
     wait("the outbox to have no backlog", lambda: backlog_of(cluster, f"{OUTBOX}/__esker_timers") == 0)
     check_topic(cluster, "check-back: confirmed records", PAID, ["committed"])
@@ -174,7 +174,7 @@ def restore(cluster: Cluster, key: str, timer: int) -> None:
     drill = cluster.drill
     names = list(produce(producer(cluster), JOBS, jobs("restored", 2)))
     cluster.esker("cluster", "recovery-point", "--max-age", "off")
-    cluster.settings["gateway"]["groups.copy-interval"] = "1s"
+    cluster.settings["gateway.groups.copy-interval"] = "1s"
     restart_gateways(cluster)
     wait("backups of the acks", partial(has_backups, cluster, PARTITIONS + 2), interval=1)
     # A restore uses only backups that are a second older than its recovery point.
@@ -188,12 +188,7 @@ def restore(cluster: Cluster, key: str, timer: int) -> None:
         wait("a backup", partial(has_backups, cluster, expected))
     drill.step("lose every node and every disk")
     cluster.lose_disks(cluster.nodes)
-    restored = Cluster(drill, cluster.store, "restored", zones={"metadata": "a", "gateway": "ab"})
-    restored.password, restored.settings = cluster.password, cluster.settings
-    restored.start(restored.metadata, ready=False)
-    restored.runbook("restore", key=key)
-    restored.start(restored.bookies + restored.gateways)
-    restored.wait_healthy()
+    restored = cluster.restored(key, zones={"metadata": "a", "gateway": "ab"})
     check_all(restored, "after the restore", names + list(produce(producer(restored), JOBS, jobs("new", 1))), timer)
 
 
@@ -208,7 +203,7 @@ def check_all(cluster: Cluster, when: str, names: Sequence[str], timer: int) -> 
     check_subscription(cluster, when, names)
     wait("the share group to have no backlog", lambda: backlog_of(cluster, f"{JOBS}/{SHARE_GROUP}") == 0)
     pending, name = backlog_of(cluster, f"{LATER}/__esker_timers"), when.replace(" ", "-")
-    forwarded = [record.key for record in audit.read(cluster.client(), [(DUE, 0)])]
+    forwarded = [record.key for record in kafka_load.read(cluster.client(), [(DUE, 0)])]
     produce(producer(cluster), LATER, [Job(name, headers={"esker.cancels": timer, "esker.delay.ms": 100})])
     check_topic(cluster, f"{when}: timers", DUE, [*set(forwarded), name])
     is_replaced = eventually(lambda: backlog_of(cluster, f"{LATER}/__esker_timers") == 2 - timer, TIMEOUT / 3)
@@ -228,8 +223,8 @@ def check_once(drill: Drill, what: str, found: Iterable[str], expected: Sequence
 def check_group(group: ShareGroup, drill: Drill, when: str, names: Sequence[str]) -> None:
     if group.missing(names) and not group.received:
         raise Failed(f"{when}: the share group received nothing; last errors: {group.errors[-2:]}")
-    drill.step(f"the share group has {len(group.received)} records, after {len(group.errors)} errors {group.errors[-1:]}")
     group.stop()
+    drill.errors(f"{when}: share group's errors", group.errors)
     check_once(drill, f"{when}: share group's records", group.received, names)
 
 
@@ -241,7 +236,7 @@ def check_subscription(cluster: Cluster, when: str, names: Sequence[str]) -> Non
 
 def check_topic(cluster: Cluster, what: str, topic: str, expected: Sequence[str]) -> None:
     def keys() -> list[str]:
-        return [record.key for record in audit.read(cluster.client(), [(topic, 0)])]
+        return [record.key for record in kafka_load.read(cluster.client(), [(topic, 0)])]
 
     wait(f"{topic} to exist", lambda: cluster.attempt("topic", "describe", topic).returncode == 0)
     eventually(lambda: set(expected) <= set(keys()), interval=0.5)

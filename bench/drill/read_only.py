@@ -3,15 +3,15 @@
 import json
 import time
 
-import audit
-from cluster import KAFKA_PORT, NATIVE_PORT, USER, Cluster
-from drill import Drill, Failed, responds, wait
-from load import TOPICS, Load
+from bank import COMPACTED, PARTITIONS, TOPICS, Bank
+from cluster import SCRAM, USER, Cluster
+from drill import AS_SERVICE, Drill, wait
+from harness import audit, kafka_load, launcher
 from store import Store
 
 COPY_USER = "drill-copy"
 # Every background task that deletes objects runs several times within DELETION_TIME seconds.
-EAGER_DELETION = ["retention-interval=1s", "grave-grace=1s", "sweep-interval=2s", "share-wait=0s"]
+EAGER_DELETION = {"retention-interval": "1s", "grave-grace": "1s", "sweep-interval": "2s", "share-wait": "0s"}
 DELETION_TIME = 10
 
 
@@ -20,12 +20,12 @@ def run(drill: Drill) -> None:
     production = Cluster(drill, store)
     key = production.back_up_credentials()
     production.bootstrap()
-    load = Load(production)
+    bank = Bank(production)
     # Bookies drop what is in the bucket, so that production depends on its objects.
-    load.create_topics({topic: ["segment.ms=2000", "local.retention.ms=1"] for topic in TOPICS})
-    load.start()
+    bank.create_topics({topic: ["segment.ms=2000", "local.retention.ms=1"] for topic in TOPICS})
+    bank.start()
     wait("history that only the bucket has", lambda: offloaded(production) >= TOPICS["orders"], interval=1)
-    flushed = list(load.acks)
+    flushed = bank.acks
     production.runbook("flush")
 
     drill.step("try an ordinary restore while production is running")
@@ -33,7 +33,7 @@ def run(drill: Drill) -> None:
     drill.holds("an ordinary restore is rejected", takeover.returncode != 0 and "still running" in takeover.stderr)
 
     copy = Copy(production, store, key)
-    drill.none("copy: flushed records missing", audit.lost(flushed, audit.read(copy.client())), len(flushed))
+    drill.none("copy: flushed records missing", audit.lost(flushed, kafka_load.read(copy.client(), PARTITIONS), COMPACTED), len(flushed))
     drill.step("set retention.ms=1000 on the copy, and delete a topic there")
     for topic in TOPICS:
         copy.esker("topic", "alter", topic, "--config", "retention.ms=1000")
@@ -48,12 +48,13 @@ def run(drill: Drill) -> None:
     for gateway in production.gateways:
         production.stop([gateway])
         production.start([gateway])
-    load.wait_for_writes()
-    load.stop()
+    bank.wait_for_writes()
+    bank.wait_for_commits()
+    bank.stop()
     production.runbook("flush")
     drill.holds("production: offload continues", offloaded(production) > before)
     drill.none("production: conditions", production.conditions())
-    audit.check_nothing_lost(drill, "production", load)
+    bank.check("production")
 
 
 def offloaded(cluster: Cluster) -> int:
@@ -66,25 +67,19 @@ class Copy:
 
     def __init__(self, production: Cluster, store: Store, key: str) -> None:
         self.production, drill = production, production.drill
-        self.host, self.data = f"{drill.subnet()}.1", drill.directory / "copy"
         credentials = store.read_only(COPY_USER)
-        production.runbook("restore-read-only", credentials, data=str(self.data), key=key)
-        http = f"{self.host}:14080"
-        settings = [f"gateway.objects.{setting}" for setting in EAGER_DELETION]
-        settings += [f'gateway.{listener}.login=["scram-sha-512"]' for listener in ("kafka", "quic")]
-        settings += [f"gateway.kafka.cert={self.data}/tls/gateway.pem", f"gateway.kafka.key={self.data}/tls/gateway.key"]
-        command = ["esker", "standalone", "--data", str(self.data), "--object-store", store.url, "--http", http]
-        command += ["--quic", f"{self.host}:{NATIVE_PORT}", "--kafka", f"{self.host}:{KAFKA_PORT}", *(f"--set={each}" for each in settings)]
-        log = drill.directory / "copy.log"
-        process = drill.spawn(command, log, credentials)
-        wait("the copy to start", lambda: process.poll() is not None or responds(http, "/readyz"))
-        if process.poll() is not None:
-            raise Failed(f"the copy exited: {log.read_text().strip().splitlines()[-1:]}")
+        settings = {f"gateway.objects.{name}": value for name, value in EAGER_DELETION.items()} | SCRAM
+        self.broker = launcher.Cluster(drill.esker, drill.directory / "copy", launcher.STANDALONE, settings, environment=credentials,
+                                       wrapper=AS_SERVICE)
+        self.broker.bucket_url, data = store.url, self.broker.nodes[0].data
+        self.broker.settings |= {"gateway.kafka.cert": data / "tls/gateway.pem", "gateway.kafka.key": data / "tls/gateway.key"}
+        production.runbook("restore-read-only", credentials, data=str(data), key=key)
+        drill.cleanup.enter_context(self.broker).bootstrap()
+        drill.cleanup.callback(self.broker.check_health)
         self.esker("user", "set", USER, "--new-password-file", "password")
 
     def esker(self, *args: str) -> None:
-        self.production.esker(*args, "--server", f"{self.host}:{NATIVE_PORT}", "--ca", str(self.data / "tls/ca.pem"))
+        self.production.esker(*args, "--server", self.broker.servers, "--ca", str(self.broker.ca))
 
     def client(self) -> dict[str, object]:
-        address, ca = f"{self.host}:{KAFKA_PORT}", str(self.data / "tls/ca.pem")
-        return {**self.production.client(), "bootstrap.servers": address, "ssl.ca.location": ca}
+        return {**self.production.client(), "bootstrap.servers": self.broker.bootstrap_servers, "ssl.ca.location": str(self.broker.ca)}

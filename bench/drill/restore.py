@@ -2,11 +2,11 @@
 
 import time
 
-import audit
 from applications import Applications
+from bank import COMPACTED, Bank
 from cluster import Cluster
 from drill import Drill, wait
-from load import Load
+from harness import audit
 from store import Store
 from worker import Worker
 
@@ -21,12 +21,12 @@ def run(drill: Drill) -> None:
     key = production.back_up_credentials()
     production.bootstrap()
     production.esker("cluster", "recovery-point", "--max-age", f"{RECOVERY_POINT}s")
-    load = Load(production)
+    bank = Bank(production)
     # Debits reach the bucket earlier than their credits.
-    load.create_topics({"debit": ["segment.ms=1000"]})
+    bank.create_topics({"debit": ["segment.ms=1000"]})
     applications.prepare(production)
     worker = Worker(drill, production)
-    load.start()
+    bank.start()
     drill.step("start Connect and Streams")
     applications.start(production)
     applications.create_connector()
@@ -36,51 +36,48 @@ def run(drill: Drill) -> None:
     worker.stop()
     time.sleep(RECOVERY_POINT + drill.random.uniform(0, 5))
 
+    bank.wait_for_writes()
+    drill.errors("before the loss: client errors", bank.errors)
     drill.step("lose every node and every disk")
     lost_at = time.monotonic()
     production.lose_disks(production.nodes)
     applications.kill()
-    load.abandon()
+    bank.abandon()
 
-    restored = Cluster(drill, store, "restored")
-    restored.password = production.password
-    restored.settings = production.settings
-    restored.start(restored.metadata, ready=False)
-    restored.runbook("restore", key=key)
-    restored.start(restored.bookies + restored.gateways)
-    restored.wait_healthy()
-    survived = check_restored(restored, load, lost_at)
+    restored = production.restored(key)
+    survived = check_restored(restored, bank, lost_at)
 
     drill.step("restart all clients on the restored cluster")
     applications.start(restored)
     survived.start()
     applications.check(restored)
     survived.stop()
-    drill.none("offsets reused after the restore", audit.reused(list({*load.acks, *survived.acks})))
-    audit.check_nothing_lost(drill, "after new writes", survived)
+    drill.none("offsets reused after the restore", audit.reused(list({*bank.acks, *survived.acks})))
+    survived.check("after new writes")
     worker.check("after new writes", survived)
 
 
-def check_restored(restored: Cluster, load: Load, lost_at: float) -> Load:
-    """Returns a load on the restored cluster that continues from the records that survived."""
-    drill = restored.drill
-    records = audit.read(restored.client())
-    lost = set(audit.lost(load.acks, records))
+def check_restored(restored: Cluster, bank: Bank, lost_at: float) -> Bank:
+    """Returns clients of the restored cluster that continue from the records that survived."""
+    drill, survived = restored.drill, Bank(restored)
+    records = survived.records()
+    lost = set(audit.lost(bank.acks, records, COMPACTED))
     oldest = min((ack.acked for ack in lost), default=lost_at)
-    drill.within(f"age of the oldest lost record ({len(lost)} of {len(load.acks)} lost)", lost_at - oldest, RECOVERY_POINT)
-    audit.check_transfers(drill, "restored", records)
+    drill.within(f"age of the oldest lost record ({len(lost)} of {len(bank.acks)} lost)", lost_at - oldest, RECOVERY_POINT)
+    survived.check_transfers("restored", records)
 
     orders = [record for record in records if record.topic == "orders"]
-    position = audit.committed(restored.client(), "teller").get(0, 0)
+    position = survived.offsets("teller").get(0, 0)
     processed = {order.value for order in orders if order.partition == 0 and order.offset < position}
     transfers = {record.value for record in records if record.topic in ("debit", "credit")}
     drill.none("restored: transfers that disagree with the offset of `teller`", sorted(processed ^ transfers), len(transfers))
     ends = {order.partition: order.offset + 1 for order in orders}
-    offsets = audit.committed(restored.client(), "billing")
+    offsets = survived.offsets("billing")
     ahead = [f"orders/{each} at {offset}, ends at {ends.get(each)}" for each, offset in offsets.items() if offset > ends.get(each, 0)]
     drill.none("restored: offsets of `billing` beyond the end", ahead, len(offsets))
+    survived.check_billed("restored: offsets of `billing` older than the recovery point", bank.billed(lost_at - RECOVERY_POINT))
 
-    survived = Load(restored)
-    survived.acks = [ack for ack in load.acks if ack not in lost]
-    survived.sequence = load.sequence
+    for old, new in zip(bank.clients, survived.clients, strict=True):
+        new.acks = [ack for ack in old.acks if ack not in lost]
+    survived.orders.sent, survived.balances.sent = list(bank.orders.sent), list(bank.balances.sent)
     return survived

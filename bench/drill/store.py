@@ -43,7 +43,7 @@ class CloudStore:
 
     def __init__(self, drill: Drill) -> None:
         if not drill.bench.is_file():
-            raise Skipped(f"{drill.bench} does not exist: build esker-bench, or pass --bench")
+            raise Failed(f"{drill.bench} does not exist: build esker-bench, or pass --bench")
         self.address, log = f"{drill.subnet()}.1:14900", drill.directory / "s3.log"
         self.read_write = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"}
         drill.spawn([str(drill.bench), "s3", "--listen", self.address, "--first-byte-ms", "30", "--request-mbps", "80"], log, {})

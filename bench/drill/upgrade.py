@@ -3,12 +3,11 @@ and must then work on the records that the old release wrote."""
 
 import json
 
-import audit
+from bank import Bank
 from cluster import Cluster
 from confluent_kafka import Producer
-from drill import Drill, Skipped, eventually, wait
+from drill import Drill, eventually, wait
 from jobs import SHARE_CONFIGS, Job, ShareGroup, configure_group, produce
-from load import Load
 from store import Store
 
 CREATE_SUBSCRIPTION = ["subscription", "create", "orders/shipping", "--from", "earliest"]
@@ -17,27 +16,25 @@ SET_GRACE = ["topic", "alter", "orders", "--config=esker.records.undelete.ms=864
 
 
 def run(drill: Drill) -> None:
-    if not drill.old_esker:
-        raise Skipped("pass --old with the binary of a release before cluster version 11")
-    cluster = Cluster(drill, Store(drill), program=str(drill.old_esker))
+    cluster = Cluster(drill, Store(drill), program=drill.old_esker)
     cluster.bootstrap()
-    load = Load(cluster)
-    load.create_topics({"orders": ["segment.ms=2000", "local.retention.ms=1"]})
+    bank = Bank(cluster)
+    bank.create_topics({"orders": ["segment.ms=2000", "local.retention.ms=1"]})
     cluster.allow("read,alter-configs", "group:packing")
     cluster.allow("write", "topic:orders.later")
-    load.start()
+    bank.start()
     wait("a segment in the bucket", lambda: '"tier":"object"' in cluster.esker("segment", "list", "orders", "--json"), interval=1)
 
     has_queues = cluster.attempt("subscription", "list").returncode == 0
     too_new = [SET_GRACE] if has_queues else [SET_GRACE, CREATE_SUBSCRIPTION, CREATE_TIMERS]
 
     # The new CLI meets old and new nodes in every role.
-    cluster.program = "esker"
+    cluster.launcher.esker = drill.esker
     for node in cluster.nodes:
         drill.step(f"upgrade {node.name}")
         cluster.stop([node])
         cluster.start([node])
-        load.wait_for_writes()
+        bank.wait_for_writes()
         if node in (cluster.metadata[0], cluster.gateways[0], cluster.gateways[-1]):
             check_rejected(cluster, too_new, f"after {node.name}", is_upgraded=node is cluster.gateways[-1])
     if not has_queues:
@@ -51,19 +48,22 @@ def run(drill: Drill) -> None:
     cluster.esker(*CREATE_TIMERS)
     configure_group(cluster.client(), "packing", SHARE_CONFIGS)
     group = ShareGroup(drill, cluster.client(), "packing", "orders", members=2)
-    produce(Producer(cluster.client()), "orders.later", [Job("delayed", 5, {"esker.delay.ms": 500})])
-    load.wait_for_writes()
-    load.stop()
-    orders = [ack.value for ack in load.acks if ack.topic == "orders"] + ["delayed"]
+    bank.wait_for_writes()
+    bank.wait_for_commits()
+    bank.stop()
+    delayed = str(bank.orders.count)
+    produce(Producer(cluster.client()), "orders.later", [Job(delayed, 5, {"esker.delay.ms": 500})])
+    orders = [ack.value for ack in bank.acks if ack.topic == "orders"] + [delayed]
     drill.none("finalized: orders that the share group skipped", group.missing(orders), len(orders))
     group.stop()
+    drill.errors("finalized: share group's errors", group.errors)
     lines = cluster.esker("consume", "orders", "--subscription", "shipping", "--to-end", "--format", "json").splitlines()
     shipped = {json.loads(line)["value"].strip() for line in lines}
     drill.none("finalized: orders that the subscription skipped", sorted(set(orders) - shipped), len(orders))
     cluster.esker(*SET_GRACE)
     cluster.esker("topic", "delete-records", "orders", "--partition", "0", "--before=-1")
     cluster.esker("topic", "undelete-records", "orders")
-    audit.check_nothing_lost(drill, "finalized", load)
+    bank.check("finalized")
 
 
 def check_rejected(cluster: Cluster, commands: list[list[str]], when: str, is_upgraded: bool) -> None:
@@ -71,7 +71,7 @@ def check_rejected(cluster: Cluster, commands: list[list[str]], when: str, is_up
     accepted, unclear = [], []
     for gateway in cluster.gateways:
         for command in commands:
-            done = cluster.attempt(*command, "--server", cluster.native_address(gateway))
+            done = cluster.attempt(*command, "--server", gateway.address("quic"))
             outcome = f"{command[0]} through {gateway.name}: {done.stderr.strip()}"
             accepted += [outcome] if done.returncode == 0 else []
             unclear += [outcome] if "finalize" not in done.stderr else []
