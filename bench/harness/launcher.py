@@ -27,6 +27,7 @@ SMALL: Settings = {
     "bookie.journal.file-bytes": "16MiB", "bookie.journal.prepare-bytes": "1MiB", "bookie.disk.reserve": "64MiB",
 }
 ONE_THREAD = {"TOKIO_WORKER_THREADS": "1"}
+ENFORCE_ACLS: Settings = {"gateway.kafka.rights": "rules"}
 
 
 def node_names(metadata: int = 1, bookies: int = 3, gateways: int = 2) -> list[str]:
@@ -216,6 +217,13 @@ class Cluster:
                 wait_for(f"a {node.role} process does not shut down", node.has_exited, bool)
                 node.process = None
 
+    def restart(self, nodes: Sequence[Node], number: int = signal.SIGTERM) -> None:
+        """Fails if one of the nodes has panicked or exited, which a restart would hide."""
+        for node in nodes:
+            node.check_health()
+        self.stop(nodes, number)
+        self.start(nodes)
+
     @contextmanager
     def paused(self, nodes: Sequence[Node]) -> Iterator[None]:
         for node in nodes:
@@ -257,6 +265,11 @@ class Cluster:
             command = " ".join(word for word in arguments[:2] if not word.startswith("-"))
             raise Failure(f"`esker {command}` failed", result.err[-1000:])
         return result
+
+    def allow_everyone(self) -> None:
+        """With `ENFORCE_ACLS`, Kafka clients may then do everything that no other ACL denies."""
+        for resource in ("topic:*", "group:*", "transaction:*", "cluster"):
+            self.require("acl", "allow", "User:*", "all", resource)
 
     def background(self, name: str, *arguments: str) -> subprocess.Popen[bytes]:
         """Starts a long-running command, such as a mirror, whose output goes to NAME.log."""

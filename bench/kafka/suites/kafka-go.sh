@@ -1,30 +1,30 @@
 #!/usr/bin/env bash
-# kafka-go's own tests against Esker, or against Apache Kafka for comparison:
-#   bench/kafka/kafka-go-tests.sh esker target/release/esker [pattern of go test -run]
-#   bench/kafka/kafka-go-tests.sh kafka [pattern]
-#   bench/kafka/kafka-go-tests.sh compare          what passed on Kafka and not on Esker, from the last run of each
-# Part of `.ci/run --long`. A run takes some ten minutes, and the tests know no other broker than localhost:9092, so that nothing else
-# may listen there. Everything is kept below target/kafka-go. Wanted: Go, and for Apache Kafka Java with Maven.
+# kafka-go's own tests: `bench/kafka/suites/kafka-go.sh ESKER|kafka [--only REGEX]`; --help lists the options.
+# Requires Python 3.11, Go, iproute2 and, for Apache Kafka, Java with Maven. Builds below target/kafka-go.
 set -euo pipefail
 version=v0.4.50
-what=${1:?esker ESKER, kafka or compare}
-shift
-esker=none
-if [ "$what" = esker ]; then
-    esker=$(realpath "${1:?give the esker program}")
-    shift
+here=$(dirname "$(realpath "$0")")
+target=$(realpath "$here/../../..")/target
+folder=${ESKER_KAFKA_GO:-$target/kafka-go} kit=${ESKER_KAFKA_CLIENTS:-$target/kafka-clients}/console
+if ! command -v go >/dev/null; then
+    echo "SKIP  the test suite of kafka-go: Go is not installed"
+    exit 0
 fi
-cd "$(dirname "$0")"
-folder=${ESKER_KAFKA_GO:-$(realpath ../..)/target/kafka-go}
 mkdir -p "$folder"
-
-if [ "$what" != compare ] && [ ! -f "$folder/$version/go.mod" ]; then
-    source=$(cd "$folder" && go mod download -json "github.com/segmentio/kafka-go@$version" | sed -n 's/^\t"Dir": "\(.*\)",$/\1/p')
-    cp -r "$source" "$folder/$version"
-    chmod -R u+w "$folder/$version"
-    (cd "$folder/$version" && go mod tidy)
-fi
-if [ "$what" = kafka ]; then
-    ./kit.sh "$folder/kafka"
-fi
-exec python3 kafka_go_tests.py "$what" --esker "$esker" --folder "$folder" --version "$version" --run "${1:-.}"
+(
+    flock 9
+    ! cmp -s "$here/kafka-go.sh" "$folder/$version/built" || exit 0
+    cd "$folder"
+    rm -rf "$version"
+    cp -r "$(go mod download -json "github.com/segmentio/kafka-go@$version" | sed -n 's/^\t"Dir": "\(.*\)",$/\1/p')" "$version"
+    chmod -R u+w "$version"
+    cd "$version"
+    # Two faults of the tests: a helper calls a nil function, and a test that shares two partitions creates three.
+    sed -i -e '/^func getOffsets/,/^}/s/conn, err :=/cg.config.Timeout = time.Minute; cg.config.connect = makeConnect(cg.config); &/' \
+        -e '/"consumer group rebalance",/{n;s/3/2/}' reader_test.go
+    go mod tidy
+    for package in . ./compress ./topics; do go test -vet=off -c -o "$package/suite.test" "$package"; done
+    cp "$here/kafka-go.sh" built
+) 9>"$folder/lock"
+[ "${1:-}" != kafka ] || "$here/../kit.sh" "$kit"
+exec "$here/isolated.sh" kafka_go.py --source "$folder/$version" --kit "$kit" --logs "$folder/logs" "$@"

@@ -42,7 +42,7 @@ def judge(result: str, detail: str, expected: str | None) -> tuple[str, str]:
         return result, detail
     if result != "FAIL":
         return "FAIL", f"is listed in expected.toml, but its result is: {result} {detail}"
-    return ("expected", "") if expected in detail else ("FAIL", f"should fail with {expected!r}, but: {detail}")
+    return ("EXPECTED", "") if expected in detail else ("FAIL", f"should fail with {expected!r}, but: {detail}")
 
 
 def short(test: str) -> str:
@@ -84,9 +84,9 @@ def main() -> None:
         queue = deque(test for test in tests if re.search(options.only, short(test)))
         jobs = [pool.submit(work, [*java, "run", *esker], queue, expected) for _ in range(options.jobs)]
         counts: Counter[str] = sum((job.result() for job in jobs), Counter())
-    print(f"{counts['passed']} passed, {counts['expected']} failed as expected, {counts['inapplicable']} inapplicable, "
+    print(f"{counts['passed']} passed, {counts['EXPECTED']} failed as expected, {counts['inapplicable']} inapplicable, "
           f"{counts['FAIL']} unexpected results")
-    sys.exit(bool(counts["FAIL"]) or not counts["passed"] + counts["expected"])
+    sys.exit(bool(counts["FAIL"]) or not counts["passed"] + counts["EXPECTED"])
 
 
 if __name__ == "__main__":
