@@ -2,12 +2,16 @@
 # Apache Kafka's jars in the layout of a distribution, as far as tests look into it: bench/kafka/kit.sh FOLDER [VERSION]
 # Wanted: Java with Maven.
 set -euo pipefail
-kit=${1:?the folder to fill}
+kit=$(realpath -m "${1:?the folder to fill}")
 version=${2:-}
 cd "$(dirname "$0")"
 pom=$(mktemp --suffix=.xml)
 trap 'rm -f "$pom"' EXIT
 sed "${version:+s/<version>[0-9.]*[.][0-9.]*</<version>$version</}" broker/pom.xml >"$pom"
+# Several tests may start at once.
+mkdir -p "$(dirname "$kit")"
+exec 9>"$kit.lock"
+flock 9
 if ! cmp -s "$pom" "$kit/pom.xml"; then
     rm -rf "$kit"
     mkdir -p "$kit/bin"

@@ -8,18 +8,18 @@ from pathlib import Path
 
 import recovery
 from harness.failure import PATIENCE, wait_for
-from harness.launcher import Cluster, Node, wrong_clock
+from harness.launcher import ONE_THREAD, STANDALONE, Cluster, Node, wrong_clock
 from harness.script import Step
 from wire import Kafka, Message
-from world import PLAIN, Site, Skipped
+from world import PLAIN, Site, Skipped, check_connected
 
 # Only this bookie is stopped, drained or loses its disk, so that no step must wait for repair to stay within the fault model.
 VICTIM = "bookie-1"
-SPARE_PORT = 23_000
 
 
 def attempt(site: Site, *arguments: str) -> None:
     if not (result := site.main.run(*arguments, seconds=20)).ok:
+        check_connected(result)
         raise Skipped(result.err.strip())
 
 
@@ -73,7 +73,7 @@ def restart(site: Site, step: Step) -> None:
         site.wrong_clock = node.name
     node.environment = wrong_clock(step.args["clock"]) if "clock" in step.args else {}
     node.overrides = {key: value for key, value in step.args.items() if "." in key}
-    note_settings(site, node.overrides)
+    note_settings(site, step.args)
     site.main.stop([node], signal.SIGTERM)
     site.main.start(site.main.nodes)
 
@@ -223,8 +223,8 @@ def recover(site: Site, *options: str) -> None:
 def other_broker(site: Site) -> Cluster:
     """A standalone broker that was given this cluster's bucket by mistake."""
     directory = Path(tempfile.mkdtemp(prefix="other-", dir=site.main.directory.parent))
-    other = Cluster(site.main.esker, directory, ["standalone"], site.main.settings, SPARE_PORT)
-    other.bucket = site.main.bucket
+    other = Cluster(site.main.esker, directory, STANDALONE, site.main.settings, environment=ONE_THREAD)
+    other.bucket_url = site.main.bucket_url
     return other
 
 

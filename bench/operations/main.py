@@ -18,6 +18,9 @@ from harness.script import Script, parse, render
 from runner import Outcome, Runner, is_shared
 from shrink import shrink
 
+# The share of seeds that may end undecided: a command can time out during an outage. A given script may not.
+UNDECIDED_MAX = 0.1
+
 
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench/operations/run", description=__doc__)
@@ -31,6 +34,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--clusters", type=int, default=2, help="clusters that run at the same time (default: 2)")
     parser.add_argument("--shrink", type=float, default=180, metavar="SECONDS", help="time for each kind of failure (default: 180)")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the logs and buckets of failed clusters here")
+    parser.add_argument("--older", action="store_true", help="the binary is an earlier release: skip the steps that it lacks")
     return parser.parse_args()
 
 
@@ -75,7 +79,7 @@ def main() -> int:
     if uncovered := sorted(runner.surface - surface.of_catalogue()):
         print(f"FAIL neither a step nor listed as harmless in bench/operations/catalogue.py: {', '.join(uncovered)}")
     if absent := sorted(surface.of_catalogue() - runner.surface):
-        print(f"SKIP not in this binary: {', '.join(absent)}")
+        print(f"{'SKIP' if options.older else 'FAIL'} in the catalogue, but not in this binary: {', '.join(absent)}")
     results, applied, steps, previous = Counter[str](), Counter[str](), 0, ""
     failures: dict[str, list[tuple[str, Script]]] = {}
     with ProcessPoolExecutor(options.clusters) as pool:
@@ -97,7 +101,9 @@ def main() -> int:
         shrunk = {kind: pool.submit(shrink, runner, script, kind, options.shrink) for kind, (_, script) in shortest.items()}
         for kind, (name, script) in shortest.items():
             print(f"\n# {kind} ({len(failures[kind])} scripts): {name}, from {len(script)} steps\n{render(shrunk[kind].result())}", end="")
-    return int(bool(failures or uncovered or results["UNDECIDED"] > results["PASS"]))
+    if is_inconclusive := results["UNDECIDED"] > (0 if options.script else UNDECIDED_MAX * results.total()):
+        print("FAIL too many scripts are undecided")
+    return int(bool(failures or uncovered or is_inconclusive or absent and not options.older))
 
 
 if __name__ == "__main__":

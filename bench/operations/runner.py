@@ -15,14 +15,15 @@ import disasters
 import recovery
 from catalogue import CLUSTER_STEPS, CONFIGS, DISASTERS, SETTINGS, STEPS, WITHOUT_BUCKET
 from harness.failure import Failure
-from harness.launcher import Cluster
+from harness.launcher import ONE_THREAD, SMALL, STANDALONE, Cluster, node_names
 from harness.script import Script, Step
 from wire import BROKER, Kafka
 from world import Site, Skipped, Undecided, World
 
-NODES = ["metadata-1", "bookie-1", "bookie-2", "bookie-3", "bookie-4", "gateway-1", "gateway-2"]
+NODES = node_names(bookies=4)
 # Hours and days become seconds.
 FAST = {
+    **SMALL,
     "gateway.retention.interval": "500ms", "gateway.retention.replica-grace": "1s", "gateway.groups.expiry-interval": "1s",
     "gateway.groups.initial-rebalance-delay": "0s", "gateway.groups.copy-interval": "5s", "gateway.objects.retention-interval": "1s",
     "gateway.objects.grave-grace": "3s", "gateway.objects.sweep-age-min": "20s", "gateway.objects.sweep-age": "20s",
@@ -108,8 +109,9 @@ class Runner:
         defaults = {key: value for key, value in first.args.items() if key.startswith("log.")}
         settings = {key: value for key, value in first.args.items() if key not in defaults}
         with tempfile.TemporaryDirectory(prefix="esker-operations-") as directory:
-            with (Cluster(self.esker, Path(directory, "main"), [first.target] if first.target else NODES, FAST | settings) as main,
-                  Cluster(self.esker, Path(directory, "source"), ["standalone"], FAST, 22_000) as source):
+            names = [first.target] if first.target else NODES
+            with (Cluster(self.esker, Path(directory, "main"), names, FAST | settings, environment=ONE_THREAD) as main,
+                  Cluster(self.esker, Path(directory, "source"), STANDALONE, FAST, environment=ONE_THREAD) as source):
                 site = Site(main, source, self.surface)
                 disasters.note_settings(site, settings)
                 players = [Player(site, name, script) for name, script in scripts.items()]

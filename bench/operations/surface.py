@@ -1,12 +1,11 @@
 """Compares the commands and topic configs of a binary with the catalogue."""
 
 import re
-import tempfile
 import tomllib
 from pathlib import Path
 
 from catalogue import CLUSTER_STEPS, COMMANDS, CONFIGS, HARMLESS_COMMANDS, HARMLESS_CONFIGS, SETTINGS, STEPS
-from harness.launcher import Cluster
+from harness.launcher import SMALL, Cluster, running
 from wire import Kafka
 
 
@@ -29,8 +28,7 @@ def settings(cluster: Cluster) -> set[str]:
 
 
 def of_binary(esker: Path) -> set[str]:
-    with tempfile.TemporaryDirectory() as directory, Cluster(esker, Path(directory), ["standalone"], {}) as cluster:
-        cluster.bootstrap()
+    with running(esker, settings=SMALL) as cluster:
         cluster.require("topic", "create", "probe")
         return commands(cluster) | Kafka("Esker", cluster.brokers).config_names("probe") | settings(cluster)
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from harness.failure import wait_for
+from harness.failure import Failure, wait_for
 from harness.launcher import Cluster, Result
 from harness.script import Step
 from model import Topic
@@ -25,6 +25,12 @@ class Skipped(Exception):
 
 class Undecided(Exception):
     """A change was neither acknowledged nor rejected, so the model cannot judge the rest of the script."""
+
+
+def check_connected(result: Result) -> None:
+    """The gateways are ready whenever a step runs, so a command that reaches none of them does not count as rejected."""
+    if "name another with --server" in result.err:
+        raise Failure("the CLI cannot connect to a ready gateway", result.err.strip())
 
 
 @dataclass
@@ -97,12 +103,14 @@ class World:
         began, result = time.monotonic(), self.cluster(alias).run(*arguments)
         if result.ok:
             return result
+        check_connected(result)
         # After a timeout the CLI repeats its request, which can be rejected because the first one has succeeded.
         if UNDECIDED.search(result.err) or time.monotonic() - began > 10 and not REJECTED.search(result.err):
             raise Undecided(result.err.strip())
         raise Skipped(result.err.strip())
 
     def query(self, alias: str, *arguments: str) -> Result:
+        """Repeats a read-only command while it fails: after an outage, partitions and groups need time to get leaders."""
         return wait_for(f"`esker {' '.join(arguments[:2])}` fails", lambda: self.cluster(alias).run(*arguments, "--json"),
                         lambda result: result.ok, 2)
 

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Whether offload to a bucket with cloud timing keeps up with full-speed produce.
 
-    python3 bench/kafka/cloud_offload.py target/release/esker target/release/esker-bench
+    bench/performance/run cloud_offload target/release/esker target/release/esker-bench
 
 Runs three bookies and a gateway with default settings against `esker-bench s3`, and prints the offload backlog every 10 seconds.
 The bucket is in memory, so the topic keeps records for 60 seconds. Fails if the backlog gets half that old: expiry would hide its growth.
@@ -9,18 +8,20 @@ The bucket is in memory, so the topic keeps records for 60 seconds. Fails if the
 
 import argparse
 import json
-import os
 import re
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from contextlib import ExitStack
+from pathlib import Path
+
+from harness.launcher import Cluster, node_names
 
 RETENTION = 60  # seconds
 # These only bound the memory of the bucket.
-SETTINGS = ["gateway.objects.grave-grace=1s", "gateway.objects.retention-interval=5s"]
+SETTINGS = {"gateway.objects.grave-grace": "1s", "gateway.objects.retention-interval": "5s"}
+CREDENTIALS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"}
 
 
 def main() -> None:
@@ -29,7 +30,6 @@ def main() -> None:
     parser.add_argument("bench")
     parser.add_argument("--seconds", type=int, default=180, help="default 180")
     options = parser.parse_args()
-    os.environ.update(AWS_ACCESS_KEY_ID="test", AWS_SECRET_ACCESS_KEY="test")
     with ExitStack() as stack:
         data = stack.enter_context(tempfile.TemporaryDirectory(prefix="esker-offload-"))
 
@@ -43,16 +43,16 @@ def main() -> None:
             return process.stdout.readline().strip()
 
         url = first_line(start("s3", "--first-byte-ms", "30", "--request-mbps", "80"))
-        settings = [f"--set={setting}" for setting in [f"gateway.objects.url={url}", *SETTINGS]]
-        roles = json.loads(first_line(start("cluster", "--json", "--data", data, "--esker", options.esker, *settings)))["roles"]
-        http = next(role["addresses"]["http"] for role in roles if role["role"] == "gateway")
-        producer = start("produce", "--data", data, "--json", "--secs", str(options.seconds), "--config", "local.retention.ms=0",
+        cluster = Cluster(options.esker, Path(data), node_names(gateways=1), SETTINGS, environment=CREDENTIALS, mtls=True)
+        cluster.bucket_url = url
+        stack.enter_context(cluster).bootstrap()
+        producer = start("produce", f"--server={cluster.servers}", f"--ca={cluster.ca}", "--json", "--secs", str(options.seconds),
                          "--config", f"retention.ms={RETENTION * 1000}", "--config", f"segment.bytes={256 << 20}",
-                         "--config", "esker.records.undelete.ms=0")
+                         "--config", "local.retention.ms=0", "--config", "esker.records.undelete.ms=0")
         began, oldest = time.monotonic(), 0.0
         while producer.poll() is None:
             time.sleep(10)
-            text = urllib.request.urlopen(f"http://{http}/metrics", timeout=60).read().decode()
+            text = cluster.gateways[0].get("/metrics")
             metrics = {name: float(value) for name, value in re.findall(r"^esker_gateway_(\w+) (\S+)$", text, re.M)}
             oldest = max(oldest, metrics["offload_backlog_age_seconds"])
             print(f"{time.monotonic() - began:4.0f} s: backlog {metrics['offload_backlog_bytes'] / 1e6:5.0f} MB, "

@@ -1,9 +1,8 @@
-#!/usr/bin/env python3
 """Cold replay by one librdkafka consumer from a bucket with cloud timing, for topics of 12, 64 and 300 partitions.
 
-    python3 bench/kafka/cloud_replay.py target/release/esker target/release/esker-bench
+    bench/performance/run cloud_replay target/release/esker target/release/esker-bench
 
-Requires confluent-kafka (see requirements.txt). Runs `esker standalone` with default cache settings against `esker-bench s3`. Before each
+Runs `esker standalone` with default cache settings against `esker-bench s3`. Before each
 replay the broker restarts with an empty cache. Exits with 1 if a target is missed.
 
 With --delays, the first topic is replayed with each delay and without any instead; with --kit, by Kafka's Java consumer too."""
@@ -22,17 +21,19 @@ import threading
 import time
 import urllib.request
 from dataclasses import dataclass
+from pathlib import Path
 
-from brokers import free_ports, wait_for, wait_ready
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
+from harness.addresses import free_address, joined
+from harness.failure import PATIENCE, wait_for
+from harness.launcher import STANDALONE, Cluster
 
 # The least rate of a topic, against that of the first width.
 RATIO_MIN = {64: 0.8, 300: 0.6}
 DELAYED_RATIO_MIN = 0.7
 AMPLIFICATION_MAX = 1.15
 SECOND_GETS_MAX = 0.05
-PATIENCE = 600  # seconds
 MIB = 1 << 20
 # The scrub's GETs would be counted as the replay's. The other settings only shorten the offload before the first round.
 SETTINGS = ["gateway.objects.scrub-interval=0s", "gateway.objects.share-wait=2s", "gateway.objects.concurrency=16",
@@ -52,35 +53,28 @@ class Rig:
     """The bucket and the broker."""
 
     def __init__(self, options: argparse.Namespace, directory: str) -> None:
-        self.options, self.data, self.log = options, f"{directory}/data", f"{directory}/log"
-        self.s3, self.quic, self.kafka, self.http = (f"127.0.0.1:{port}" for port in free_ports(4))
-        self.environment = dict(os.environ, AWS_ACCESS_KEY_ID="test", AWS_SECRET_ACCESS_KEY="test", ESKER_SERVER=self.quic,
-                                ESKER_CA=f"{self.data}/tls/ca.pem")
+        self.options, self.s3 = options, joined(free_address())
+        self.broker = Cluster(options.esker, Path(directory), STANDALONE, options=[f"--set={each}" for each in SETTINGS + options.set],
+                              environment={"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"})
+        self.node, self.kafka = self.broker.nodes[0], self.broker.bootstrap_servers
         timing = ["--first-byte-ms", str(options.first_byte_ms), "--request-mbps", str(options.request_mbps)]
         self.bucket = subprocess.Popen([options.bench, "s3", "--listen", self.s3, *timing], stdout=subprocess.PIPE, text=True)
         assert self.bucket.stdout
-        self.url = self.bucket.stdout.readline().strip()
-        self.broker: subprocess.Popen[bytes] | None = None
+        self.broker.bucket_url = self.bucket.stdout.readline().strip()
 
     def close(self) -> None:
-        for process in filter(None, [self.broker, self.bucket]):
-            process.kill()
-            process.wait()
+        self.broker.stop([self.node])
+        self.bucket.kill()
+        self.bucket.wait()
 
     def restart(self, keeps_cache: bool = False) -> None:
-        if self.broker:
-            self.broker.terminate()
-            self.broker.wait(PATIENCE)
+        self.broker.stop([self.node], signal.SIGTERM)
         if not keeps_cache:
-            shutil.rmtree(f"{self.data}/cache", ignore_errors=True)
-        command = [self.options.esker, "standalone", "--data", self.data, "--quic", self.quic, "--kafka", self.kafka, "--http", self.http,
-                   "--object-store", self.url, *(f"--set={setting}" for setting in SETTINGS + self.options.set)]
-        with open(self.log, "ab") as log:
-            self.broker = subprocess.Popen(command, env=self.environment, stdout=log, stderr=log)
-        wait_ready(self.broker, self.http)
+            shutil.rmtree(self.node.data / "cache", ignore_errors=True)
+        self.broker.start([self.node])
 
     def esker(self, *arguments: str) -> str:
-        return subprocess.run([self.options.esker, *arguments], env=self.environment, check=True, capture_output=True, text=True).stdout
+        return self.broker.require(*arguments).out
 
     def take_reads(self) -> tuple[int, int]:
         """GETs and their bytes since the last call."""
@@ -92,7 +86,7 @@ class Rig:
         urllib.request.urlopen(f"http://{self.s3}/_timing/{first_byte_ms}/{mbps}", data=b"", timeout=60)
 
     def read_ahead(self) -> int:
-        metrics = urllib.request.urlopen(f"http://{self.http}/metrics", timeout=60).read().decode()
+        metrics = self.node.get("/metrics")
         return sum(map(int, re.findall(r'accounted_bytes\{part="read-ahead"\} (\d+)', metrics)))
 
     def read_ahead_budget(self) -> int:
@@ -102,8 +96,7 @@ class Rig:
         return int(number) << 10 * ["B", "KiB", "MiB", "GiB"].index(unit)
 
     def peak_resident(self) -> int:
-        assert self.broker
-        with open(f"/proc/{self.broker.pid}/status") as status:
+        with open(f"/proc/{self.node.pid}/status") as status:
             return int(re.findall(r"VmHWM:\s+(\d+)", status.read())[0]) << 10
 
     def has_leaders(self, width: int) -> bool:
@@ -127,7 +120,7 @@ def topic(width: int) -> str:
 
 
 def produce(rig: Rig, width: int, records: int, record_bytes: int) -> None:
-    wait_for("the partitions have leaders", lambda: rig.has_leaders(width))
+    wait_for("partitions have no leader", lambda: rig.has_leaders(width), bool)
     producer = Producer({"bootstrap.servers": rig.kafka, "batch.size": 65536, "linger.ms": 50, "enable.idempotence": True})
     run = max(1, min(50, records // width))
     for number in range(records):
@@ -148,12 +141,12 @@ def fill(rig: Rig, widths: list[int], records: int) -> None:
         produce(rig, width, width, 0)
     rig.restart()
     print("waiting for the offload", file=sys.stderr, flush=True)
-    wait_for("the records are only in the bucket", lambda: all(rig.is_offloaded(width) for width in widths))
+    wait_for("the records are still on bookies", lambda: all(rig.is_offloaded(width) for width in widths), bool)
 
 
 def replay(rig: Rig, width: int, records: int, keeps_cache: bool = False) -> Result:
     rig.restart(keeps_cache)
-    wait_for("the partitions have leaders", lambda: all(map(rig.has_leaders, rig.options.partitions)))
+    wait_for("partitions have no leader", lambda: all(map(rig.has_leaders, rig.options.partitions)), bool)
     # By default the client pauses for a second whenever its queue is full.
     consumer = Consumer({"bootstrap.servers": rig.kafka, "group.id": "replay", "enable.auto.commit": False, "fetch.queue.backoff.ms": 10})
     consumer.list_topics(topic(width), PATIENCE)
@@ -184,7 +177,7 @@ def replay(rig: Rig, width: int, records: int, keeps_cache: bool = False) -> Res
 def replay_by_java(rig: Rig, width: int, records: int) -> float:
     """MB/s with default settings, from the moment at which the consumer has its partitions."""
     rig.restart()
-    wait_for("the partitions have leaders", lambda: rig.has_leaders(width))
+    wait_for("partitions have no leader", lambda: rig.has_leaders(width), bool)
     command = ["java", "-cp", f"{rig.options.kit}/libs/*", "org.apache.kafka.tools.ConsumerPerformance", "--bootstrap-server", rig.kafka,
                "--topic", topic(width), "--num-records", str(records), "--group", f"java-{time.time_ns()}"]
     header, row = subprocess.run(command, check=True, capture_output=True, text=True).stdout.splitlines()[-2:]

@@ -1,33 +1,31 @@
-#!/usr/bin/env python3
 """Device operations of one bookie under keyed traffic of small batches: produce, cold catch-up and offload.
 
-    python3 bench/kafka/disk_ops.py target/release/esker --loop
+    bench/performance/run disk_ops target/release/esker --loop
 
-Requires confluent-kafka (see requirements.txt). Runs `esker standalone`. With --loop (as root), its data is on a file system of its own in
+Runs `esker standalone`. With --loop (as root), its data is on a file system of its own in
 memory, and other users of the machine's disks do not disturb the counts. Without it, they are those of the device that holds the temporary
 directory, which must be otherwise idle. A default gp3 volume allows 3,000 operations of up to 256 KiB per second. Exits with 1 if a
 target is missed."""
 
 import argparse
 import os
-import re
 import signal
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import astuple, dataclass
+from pathlib import Path
 
-from brokers import free_ports, wait_for, wait_ready
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
+from harness.failure import PATIENCE, wait_for
+from harness.launcher import STANDALONE, Cluster
 
 READS_PER_MB_MAX = 40
 WRITTEN_PER_BYTE_MAX = 3
-PATIENCE = 600  # seconds
 RECORD_BYTES = 1000
 TOPIC = "keyed"
 NO_SORTING = "bookie.upkeep.sort-bytes=0B"
@@ -64,33 +62,21 @@ class Rig:
 
     def __init__(self, options: argparse.Namespace, directory: str, disk: str) -> None:
         self.options, self.directory, self.data = options, directory, f"{disk}/data"
-        self.quic, self.kafka, self.http = (f"127.0.0.1:{port}" for port in free_ports(3))
+        self.broker = Cluster(options.esker, Path(directory), STANDALONE)
+        self.broker.nodes[0].data, self.kafka = Path(self.data), self.broker.bootstrap_servers
         device = os.stat(disk).st_dev
         self.statistics = f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat"
         if not os.path.exists(self.statistics):
             sys.exit(f"{disk} is not on a block device: use --loop, or set TMPDIR")
-        self.broker: subprocess.Popen[bytes] | None = None
 
-    def close(self) -> None:
-        if self.broker:
-            self.broker.kill()
-            self.broker.wait()
-
-    def restart(self, *settings: str, bucket: str = "none") -> None:
-        if self.broker:
-            self.broker.terminate()
-            self.broker.wait(PATIENCE)
+    def restart(self, *settings: str, bucket: str = "") -> None:
+        self.broker.stop(self.broker.nodes, signal.SIGTERM)
         self.drop_cache()
-        command = [self.options.esker, "standalone", "--data", self.data, "--quic", self.quic, "--kafka", self.kafka, "--http", self.http,
-                   "--object-store", bucket, *(f"--set={each}" for each in [*settings, *self.options.set])]
-        with open(f"{self.directory}/log", "ab") as log:
-            self.broker = subprocess.Popen(command, stdout=log, stderr=log)
-        wait_ready(self.broker, self.http)
+        self.broker.bucket_url, self.broker.options = bucket, [f"--set={each}" for each in [*settings, *self.options.set]]
+        self.broker.start(self.broker.nodes)
 
     def create_topic(self) -> None:
-        command = [self.options.esker, "topic", "create", TOPIC, "--partitions", str(self.options.partitions)]
-        subprocess.run(command, env=dict(os.environ, ESKER_SERVER=self.quic, ESKER_CA=f"{self.data}/tls/ca.pem"), check=True,
-                       capture_output=True)
+        self.broker.require("topic", "create", TOPIC, "--partitions", str(self.options.partitions))
 
     def ends(self) -> list[int]:
         """The end offset of each partition. Empty while a partition has no leader."""
@@ -103,8 +89,7 @@ class Rig:
             return []
 
     def metric(self, name: str) -> float:
-        metrics = urllib.request.urlopen(f"http://{self.http}/metrics", timeout=60).read().decode()
-        return sum(map(float, re.findall(rf"^esker_{name} (\S+)", metrics, re.MULTILINE)))
+        return self.broker.nodes[0].metric(f"esker_{name} ")
 
     def counts(self) -> Counts:
         with open(self.statistics) as statistics:
@@ -114,14 +99,14 @@ class Rig:
 
     def settle(self, seconds: float) -> None:
         """Waits until the partitions have leaders, and the device has written next to nothing for so long."""
-        wait_for("the partitions have leaders", lambda: bool(self.ends()))
+        wait_for("partitions have no leader", self.ends, bool)
 
         def is_quiet() -> bool:
             before = self.counts()
             time.sleep(seconds)
             return self.counts().since(before).written_bytes < 1e6
 
-        wait_for("the device is idle", is_quiet)
+        wait_for("the device stays busy", is_quiet, bool)
 
     def drop_cache(self) -> None:
         for directory, _, names in os.walk(self.data):
@@ -179,8 +164,8 @@ def offload(rig: Rig) -> list[str]:
     """The restart makes the newest files unsorted again."""
     rig.restart("gateway.objects.share-wait=1s", NO_SORTING, bucket=f"file://{rig.directory}/bucket")
     before = rig.counts()
-    wait_for("the segments are offloaded",
-             lambda: rig.metric("gateway_offloaded_bytes_total") > 0 and rig.metric("gateway_offload_backlog_bytes") == 0)
+    wait_for("the segments are not offloaded",
+             lambda: rig.metric("gateway_offloaded_bytes_total") > 0 and rig.metric("gateway_offload_backlog_bytes") == 0, bool)
     return report("offload", rig.counts().since(before), int(rig.metric("gateway_offloaded_bytes_total")))
 
 
@@ -219,7 +204,7 @@ def main() -> None:
     with ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="esker-disk-"))
         rig = Rig(options, directory, stack.enter_context(loop_file_system(directory)) if options.loop else directory)
-        stack.callback(rig.close)
+        stack.enter_context(rig.broker)
         missed = measure(rig)
     if missed:
         sys.exit("\nmissed: " + "; ".join(missed))

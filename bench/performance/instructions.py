@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """What 50,000 rules cost in instructions, which does not swing as times do: a broker under valgrind answers the same requests with few
 rules and with many. The kernel's work is not in it.
 
-    bench/kafka/speed.sh --instructions target/release/esker
+    bench/performance/run instructions target/release/esker
 """
 
 import argparse
@@ -15,30 +14,18 @@ import tempfile
 from collections.abc import Callable
 from typing import Any
 
-import brokers
+from harness.launcher import ENFORCE_ACLS, running
 from rules import add_rules
 from speed import performance
 
-# Under valgrind a broker takes its time.
-brokers.PATIENCE = 300
 BATCH = 16
 SMALL = ["-X", f"batch.num.messages={BATCH}", "-X", "linger.ms=1000", "-X", "max.in.flight=1"]
 ONE_BATCH = ["-X", "fetch.message.max.bytes=17000", "-X", "fetch.max.bytes=1000000", "-X", "queued.min.messages=100"]
 
 
-def counted(program: str, folder: str) -> str:
-    """A program that is `program`, and whose broker counts its instructions."""
-    path = os.path.join(folder, "esker")
-    with open(path, "w") as out:
-        out.write(f'#!/bin/sh\nif [ "$1" = standalone ]; then\n  exec valgrind -q --tool=callgrind '
-                  f'--callgrind-out-file="{folder}/count.%p" "{program}" "$@"\nfi\nexec "{program}" "$@"\n')
-    os.chmod(path, 0o755)
-    return path
-
-
 def count(broker: Any, folder: str, work: Callable[[], object]) -> int:
     """Instructions of the broker meanwhile."""
-    pid = str(broker.process.pid)
+    pid = str(broker.nodes[0].pid)
     subprocess.run(["callgrind_control", "-z", pid], check=True, capture_output=True)
     work()
     for old in glob.glob(f"{folder}/count.{pid}*"):
@@ -54,7 +41,7 @@ def count(broker: Any, folder: str, work: Callable[[], object]) -> int:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--esker", required=True)
+    parser.add_argument("esker")
     parser.add_argument("--library", required=True, help="librdkafka's folder")
     parser.add_argument("--rules", type=int, default=50_000)
     parser.add_argument("--runs", type=int, default=5)
@@ -63,11 +50,13 @@ def main() -> None:
     seen: dict[str, list[float]] = {"produce": [], "consume": []}
     with tempfile.TemporaryDirectory() as folder:
         for rules in (4, arguments.rules):
-            broker = brokers.Esker(counted(os.path.realpath(arguments.esker), folder), False, rules=True)
-            try:
+            valgrind = ["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={folder}/count.%p"]
+            # callgrind_control finds the process by files whose names contain these variables.
+            shared = {name: os.environ[name] for name in ("TMPDIR", "LOGNAME", "USER", "HOST", "HOSTNAME") if name in os.environ}
+            with running(arguments.esker, settings=ENFORCE_ACLS, wrapper=valgrind, environment=shared) as broker:
+                broker.allow_everyone()
                 add_rules(broker, rules - 4)
-                subprocess.run([arguments.esker, "topic", "create", "one", "--server", broker.quic, "--ca", broker.ca],
-                               check=True, capture_output=True)
+                broker.require("topic", "create", "one")
                 records = ["-t", "one", "-c", str(arguments.records), "-p", "0"]
                 produce = ["-P", *records, "-s", "1024", "-a", "-1", *SMALL]
                 consume = ["-C", *records, "-o", "beginning", *ONE_BATCH]
@@ -75,8 +64,6 @@ def main() -> None:
                     work = functools.partial(performance, arguments, broker, *options)
                     runs = [count(broker, folder, work) for _ in range(arguments.runs)]
                     seen[what].append(statistics.median(runs) * BATCH / arguments.records)
-            finally:
-                broker.stop()
     for what, (few, many) in seen.items():
         print(f"{what}: {few:,.0f} instructions a request with 4 rules, {many:,.0f} with {arguments.rules:,}: {many / few:.4f} times")
 

@@ -1,9 +1,8 @@
-#!/usr/bin/env python3
 """Looks for cliffs: the same traffic over few and over many connections, partitions or groups, with librdkafka.
 
-    python3 bench/kafka/scale.py target/release/esker [connections partitions groups]
+    bench/performance/run scale target/release/esker [connections partitions groups]
 
-Requires confluent-kafka (see requirements.txt). Every run has its own `esker standalone --bookies 3`. Fails if a record is missing."""
+Every run has its own `esker standalone --bookies 3`. Fails if a record is missing."""
 
 import argparse
 import json
@@ -11,47 +10,39 @@ import multiprocessing
 import os
 import re
 import resource
-import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import Barrier
 from typing import Any
 
-from brokers import Esker, wait_for
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
+from harness.failure import PATIENCE, wait_for
+from harness.launcher import Cluster, running
 
-PATIENCE = 900  # seconds
 TOPIC = "scale"
 VALUE = os.urandom(1000)
 
 
-def esker(program: str, broker: Esker, *arguments: str) -> str:
-    environment = dict(os.environ, ESKER_SERVER=broker.quic, ESKER_CA=broker.ca)
-    return subprocess.run([program, *arguments], env=environment, check=True, capture_output=True, text=True).stdout
-
-
 @contextmanager
-def serving(program: str, partitions: int) -> Iterator[Esker]:
-    broker = Esker(program, False, "3")
-    try:
-        esker(program, broker, "topic", "create", TOPIC, "--partitions", str(partitions))
-        admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
+def serving(program: str, partitions: int) -> Iterator[Cluster]:
+    with running(program, options=["--bookies=3"]) as broker:
+        broker.require("topic", "create", TOPIC, "--partitions", str(partitions))
+        admin = AdminClient({"bootstrap.servers": broker.bootstrap_servers, "log_level": 0})
         latest = {TopicPartition(TOPIC, index): OffsetSpec.latest() for index in range(partitions)}
-        wait_for("the partitions have leaders", lambda: not any(each.exception(PATIENCE) for each in admin.list_offsets(latest).values()))
+        wait_for("partitions have no leader", lambda: admin.list_offsets(latest).values(),
+                 lambda offsets: not any(each.exception(PATIENCE) for each in offsets))
         yield broker
-    finally:
-        broker.stop()
 
 
-def cpu_seconds(broker: Esker) -> float:
-    with open(f"/proc/{broker.process.pid}/stat") as stat:
+def cpu_seconds(broker: Cluster) -> float:
+    with open(f"/proc/{broker.nodes[0].pid}/stat") as stat:
         return sum(map(int, stat.read().rsplit(")")[1].split()[11:13])) / os.sysconf("SC_CLK_TCK")
 
 
-def peak_mib(broker: Esker) -> int:
-    with open(f"/proc/{broker.process.pid}/status") as status:
+def peak_mib(broker: Cluster) -> int:
+    with open(f"/proc/{broker.nodes[0].pid}/status") as status:
         return int(re.findall(r"VmHWM:\s+(\d+)", status.read())[0]) >> 10
 
 
@@ -85,24 +76,25 @@ def send_paced(bootstrap: str, connections: int, partitions: int, rate: int, sec
     return latencies
 
 
-def paced(broker: Esker, processes: int, connections: int, partitions: int, rate: int, seconds: int) -> dict[str, Any]:
+def paced(broker: Cluster, processes: int, connections: int, partitions: int, rate: int, seconds: int) -> dict[str, Any]:
     """One process has thread-local storage for fewer than 1,000 librdkafka clients."""
     context = multiprocessing.get_context("spawn")
     with context.Manager() as manager, context.Pool(processes) as pool:
         warm = manager.Barrier(processes + 1)
-        share = (broker.bootstrap, connections // processes, partitions, rate // processes, seconds, warm)
-        running = pool.starmap_async(send_paced, [share] * processes, chunksize=1)
+        share = (broker.bootstrap_servers, connections // processes, partitions, rate // processes, seconds, warm)
+        sending = pool.starmap_async(send_paced, [share] * processes, chunksize=1)
         warm.wait(PATIENCE)
         before = cpu_seconds(broker)
-        measured = sorted(latency for latencies in running.get(PATIENCE) for latency in latencies)
+        measured = sorted(latency for latencies in sending.get(PATIENCE) for latency in latencies)
     assert len(measured) == rate * seconds
     return {"p50_ms": round(measured[len(measured) // 2] * 1e3, 1), "p99_ms": round(measured[len(measured) * 99 // 100] * 1e3, 1),
             "broker_cores": round((cpu_seconds(broker) - before) / seconds, 2)}
 
 
-def drain(broker: Esker, records: int, groups: int = 1) -> dict[str, Any]:
+def drain(broker: Cluster, records: int, groups: int = 1) -> dict[str, Any]:
     """Each group reads all records from the start. The clock starts when all have their partitions."""
-    settings = {"bootstrap.servers": broker.bootstrap, "auto.offset.reset": "earliest", "fetch.queue.backoff.ms": 10, "log_level": 0}
+    settings = {"bootstrap.servers": broker.bootstrap_servers, "auto.offset.reset": "earliest",
+                "fetch.queue.backoff.ms": 10, "log_level": 0}
     left = {Consumer(settings | {"group.id": f"group-{number}"}): records for number in range(groups)}
     assigned: list[float] = []
     for consumer in left:
@@ -137,7 +129,7 @@ def partitions(program: str, count: int) -> dict[str, Any]:
 def groups(program: str, count: int) -> dict[str, Any]:
     """Every group consumes the same 150 MB; the rate is their sum."""
     with serving(program, 12) as broker:
-        producer = Producer({"bootstrap.servers": broker.bootstrap, "queue.buffering.max.messages": 0, "log_level": 0})
+        producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "queue.buffering.max.messages": 0, "log_level": 0})
         for _ in range(150_000):
             producer.produce(TOPIC, VALUE)
         assert producer.flush(PATIENCE) == 0

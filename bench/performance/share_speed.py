@@ -1,8 +1,6 @@
-#!/usr/bin/env python3
-"""Throughput of Java share consumers on Esker and on Apache Kafka, in interleaved rounds. Run it on an idle machine, after
-`bench/kafka/run` has installed the clients:
+"""Throughput of Java share consumers on Esker and on Apache Kafka, in interleaved rounds.
 
-    target/kafka-clients/venv/bin/python3 bench/kafka/share_speed.py target/release/esker
+    bench/performance/run share_speed target/release/esker
 
 Each round consumes the same backlog with a new group and implicit acknowledgement. The first round warms the JVMs up and is not
 counted. Both brokers are single nodes with default settings, except that Kafka assigns partitions sooner."""
@@ -15,11 +13,13 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
-from brokers import ApacheKafka, Esker
 from confluent_kafka import Producer, admin
+from harness import apache
+from harness.launcher import running
 from share_clients import Program
 
 HERE = Path(__file__).resolve().parent
+PROGRAM = HERE.parent / "kafka/clients/java/Share.java"
 TOPIC = "backlog"
 
 
@@ -35,21 +35,21 @@ def fill(bootstrap: str, options: argparse.Namespace) -> None:
     producer.flush()
 
 
-def busy(broker: Any) -> float:
+def busy(pid: int) -> float:
     """CPU seconds of the broker's process, from the clock that clock_getcpuclockid(3) would return."""
-    return time.clock_gettime((~broker.process.pid << 3) | 2)
+    return time.clock_gettime((~pid << 3) | 2)
 
 
-def consume(java: Program, broker: Any, group: str, options: argparse.Namespace) -> tuple[float, float, int]:
+def consume(java: Program, broker: Any, pid: int, group: str, options: argparse.Namespace) -> tuple[float, float, int]:
     """Records per second, the broker's CPU seconds per million records, and redeliveries."""
     settings = {"share.auto.offset.reset": "earliest", "share.heartbeat.interval.ms": "1000"}
     entries = [admin.ConfigEntry(key, value, incremental_operation=admin.AlterConfigOpType.SET) for key, value in settings.items()]
     resource = admin.ConfigResource(admin.ResourceType.GROUP, group, incremental_configs=entries)
-    client = admin.AdminClient({"bootstrap.servers": broker.bootstrap})
+    client = admin.AdminClient({"bootstrap.servers": broker.bootstrap_servers})
     client.incremental_alter_configs([resource])[resource].result()
-    before = busy(broker)
-    rate, again = java.call("speed", broker.bootstrap, group, TOPIC, options.poll_records, options.consumers, options.records)
-    return float(rate), (busy(broker) - before) * 1e6 / options.records, int(again)
+    before = busy(pid)
+    rate, again = java.call("speed", broker.bootstrap_servers, group, TOPIC, options.poll_records, options.consumers, options.records)
+    return float(rate), (busy(pid) - before) * 1e6 / options.records, int(again)
 
 
 def main() -> None:
@@ -62,18 +62,19 @@ def main() -> None:
         parser.add_argument(f"--{name}", type=int, default=default, help="(default: %(default)s)")
     options = parser.parse_args()
     with ExitStack() as stack:
-        brokers: dict[str, Any] = {"Esker": Esker(options.esker, False)}
-        stack.callback(brokers["Esker"].stop)
-        brokers["Kafka"] = ApacheKafka(options.kit, False)
-        stack.callback(brokers["Kafka"].stop)
-        java = stack.enter_context(closing(Program(["java", "-Xmx1g", "-cp", f"{options.kit}/libs/*", str(HERE / "java/Share.java")])))
+        esker = stack.enter_context(running(options.esker))
+        properties = apache.AUTHORIZER + "group.share.min.heartbeat.interval.ms=1000\n"
+        kafka = stack.enter_context(apache.single_node(Path(options.kit, "libs"), properties, jvm=()))
+        brokers: dict[str, Any] = {"Esker": esker, "Kafka": kafka}
+        pids = {"Esker": esker.nodes[0].pid, "Kafka": kafka.processes[1].pid}
+        java = stack.enter_context(closing(Program(["java", "-Xmx1g", "-cp", f"{options.kit}/libs/*", str(PROGRAM)])))
         for broker in brokers.values():
-            fill(broker.bootstrap, options)
+            fill(broker.bootstrap_servers, options)
         ratios = []
         for number in range(options.rounds + 1):
             rates = {}
             for name in sorted(brokers, reverse=number % 2 == 1):
-                rates[name], cpu, again = consume(java, brokers[name], f"round-{number}", options)
+                rates[name], cpu, again = consume(java, brokers[name], pids[name], f"round-{number}", options)
                 print(f"round {number} {name}: {rates[name]:9.0f} records/s, {cpu:6.2f} CPU s per million, {again} redelivered", flush=True)
             ratios.append(rates["Esker"] / rates["Kafka"])
         ratios = ratios[1:]

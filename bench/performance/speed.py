@@ -1,5 +1,6 @@
-#!/usr/bin/env python3
-"""Records of 1 KiB and of 100 bytes written and read over both doors of one broker. `speed.sh` builds what is wanted.
+"""Records of 1 KiB and of 100 bytes written and read over both doors of one broker.
+
+    bench/performance/run speed target/release/esker target/release/esker-bench
 
 One producer and one reader at a time, four partitions, acks from the ack quorum, no compression. The Kafka door's numbers are
 those that rdkafka_performance prints, the native door's those of esker-bench; both count the bytes of values."""
@@ -11,7 +12,7 @@ import re
 import subprocess
 import time
 
-from brokers import Esker
+from harness.launcher import running
 
 PARTITIONS = 4
 LIMIT = 120  # seconds for one measurement
@@ -19,7 +20,7 @@ LIMIT = 120  # seconds for one measurement
 
 def performance(arguments, broker, *options):
     """(records/s, MB/s) by its last line."""
-    command = [f"{arguments.library}/examples/rdkafka_performance", "-b", broker.bootstrap, "-q", "-q", *options]
+    command = [f"{arguments.library}/examples/rdkafka_performance", "-b", broker.bootstrap_servers, "-q", "-q", *options]
     environment = dict(os.environ, LD_LIBRARY_PATH=f"{arguments.library}/src")
     run = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=LIMIT)
     found = re.findall(r"(\d+) msgs/s (?:and |\()([\d.]+) MB/s", run.stdout + run.stderr)
@@ -28,7 +29,7 @@ def performance(arguments, broker, *options):
 
 
 def bench(arguments, broker, verb, *options):
-    command = [arguments.bench, verb, "--server", broker.quic, "--ca", broker.ca, "--json", *options]
+    command = [arguments.bench, verb, "--server", broker.servers, "--ca", broker.ca, "--json", *options]
     run = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT)
     assert run.returncode == 0, run.stderr[-2000:]
     return json.loads(run.stdout.splitlines()[-1])
@@ -37,8 +38,7 @@ def bench(arguments, broker, verb, *options):
 def measure(arguments, broker, size):
     count = arguments.bytes // size
     kafka, native = f"kafka-{size}", f"native-{size}"
-    subprocess.run([arguments.esker, "topic", "create", kafka, "--partitions", str(PARTITIONS), "--server", broker.quic,
-                    "--ca", broker.ca], check=True, capture_output=True)
+    broker.require("topic", "create", kafka, "--partitions", str(PARTITIONS))
     rows = []
     tuned = ["-X", "linger.ms=5", "-X", "batch.size=1000000", "-X", "queue.buffering.max.messages=1000000",
              "-X", "queue.buffering.max.kbytes=262144"]
@@ -63,21 +63,18 @@ def rates(said, size):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--esker", required=True)
-    parser.add_argument("--bench", required=True)
+    parser.add_argument("esker")
+    parser.add_argument("bench")
     parser.add_argument("--library", required=True, help="librdkafka's folder")
     parser.add_argument("--bookies", default="1")
     parser.add_argument("--bytes", type=int, default=600_000_000, help="of values, written over the Kafka door")
     parser.add_argument("--secs", type=int, default=6, help="that the native door is written to")
     arguments = parser.parse_args()
-    broker = Esker(arguments.esker, False, arguments.bookies)
-    try:
+    with running(arguments.esker, options=[f"--bookies={arguments.bookies}"]) as broker:
         print("| record bytes | | | records/s | MB/s |\n| --: | --- | --- | --: | --: |", flush=True)
         for size in [1024, 100]:
             measure(arguments, broker, size)
             time.sleep(1)
-    finally:
-        broker.stop()
 
 
 if __name__ == "__main__":

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """The native API (QUIC) beside the Kafka API (TCP) over a link with an MTU of 1,500 bytes, a delay and packet loss.
 
-    sudo python3 bench/kafka/wan.py target/release/esker target/release/esker-bench "$(bench/kafka/librdkafka.sh target/librdkafka)"
+    sudo bench/performance/run wan target/release/esker target/release/esker-bench
 
 Requires root and curl. Broker and clients run in two new network namespaces. This script carries packets between two TUN devices,
 so both protocols see the same link; the first row shows what the link itself can carry. Each client uses one connection."""
@@ -21,6 +20,9 @@ import subprocess
 import tempfile
 import threading
 import time
+from pathlib import Path
+
+from harness.launcher import STANDALONE, Cluster
 
 TUNSETIFF, IFF_TUN_NO_PI = 0x400454CA, 0x1001
 SUBNET, BROKER, CLIENT = "10.77.0.0/24", "10.77.0.1", "10.77.0.2"
@@ -71,7 +73,7 @@ def measure(options: argparse.Namespace, inside: list[str], ca: str, megabytes: 
     """MB/s by wall time, with the time to connect."""
     records = str(megabytes * 1000)
     native = ["--server", f"{BROKER}:4433", "--ca", ca, "--connections", "1", "--mtu-max", "1452", "--topic", f"t{time.time_ns()}"]
-    kafka = ["env", f"LD_LIBRARY_PATH={options.librdkafka}/src", f"{options.librdkafka}/examples/rdkafka_performance", "-b", BROKER,
+    kafka = ["env", f"LD_LIBRARY_PATH={options.library}/src", f"{options.library}/examples/rdkafka_performance", "-b", BROKER,
              "-t", f"k{time.time_ns()}", "-c", records]
     create = [options.esker, "topic", "create", kafka[-3], "--partitions", "4", *native[:4]]
     subprocess.run([*inside, *create], check=True, stdout=subprocess.DEVNULL)
@@ -91,7 +93,7 @@ def measure(options: argparse.Namespace, inside: list[str], ca: str, megabytes: 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    for name in "esker", "bench", "librdkafka":
+    for name in "esker", "bench", "--library":
         parser.add_argument(name, type=os.path.abspath)
     parser.add_argument("--rounds", type=int, default=3, help="default 3")
     parser.add_argument("--tcp-congestion", metavar="ALGORITHM", help="such as cubic, which QUIC uses (default: the kernel's)")
@@ -99,29 +101,27 @@ def main() -> None:
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     namespaces = {BROKER: f"wanb{os.getpid()}", CLIENT: f"wanc{os.getpid()}"}
-    broker = None
     try:
         for namespace in namespaces.values():
             subprocess.run(["ip", "netns", "add", namespace], check=True)
         link = Link(namespaces, options.tcp_congestion)
-        with tempfile.TemporaryDirectory(prefix="esker-wan-") as data:
-            command = ["ip", "netns", "exec", namespaces[BROKER], options.esker, "standalone", "--data", data, "--quic", f"{BROKER}:4433",
-                       "--kafka", f"{BROKER}:9092", "--object-store", "none", *(f"--set={setting}" for setting in options.set)]
-            broker = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        with (tempfile.TemporaryDirectory(prefix="esker-wan-") as data,
+              Cluster(options.esker, Path(data), STANDALONE, options=[f"--set={setting}" for setting in options.set],
+                      wrapper=["ip", "netns", "exec", namespaces[BROKER]]) as broker):
+            broker.bucket_url = ""
+            broker.nodes[0].addresses |= {"quic": (BROKER, 4433), "kafka": (BROKER, 9092), "http": ("127.0.0.1", 8080)}
+            # The launcher cannot reach the broker's namespace to wait for it.
+            broker.spawn(broker.nodes)
             ready = ["curl", "--fail", "--silent", "--noproxy", "*", "--retry", "30", "--retry-delay", "1", "--retry-all-errors"]
-            subprocess.run([*command[:4], *ready, "http://127.0.0.1:8080/readyz"], check=True, capture_output=True)
+            subprocess.run([*broker.wrapper, *ready, "http://127.0.0.1:8080/readyz"], check=True, capture_output=True)
             inside = ["ip", "netns", "exec", namespaces[CLIENT]]
             for round_trip, link.loss in LINKS:
                 link.delay = round_trip / 2000
                 megabytes = 5 if round_trip > 2 and link.loss else 60
-                rounds = [measure(options, inside, f"{data}/tls/ca.pem", megabytes) for _ in range(options.rounds)]
+                rounds = [measure(options, inside, str(broker.ca), megabytes) for _ in range(options.rounds)]
                 rates = {name: round(statistics.median(each[name] for each in rounds), 1) for name in rounds[0]}
                 print(json.dumps({"round trip, ms": round_trip, "loss": link.loss} | rates), flush=True)
-            broker.kill()
-            broker.wait()
     finally:
-        if broker:
-            broker.kill()
         for namespace in namespaces.values():
             subprocess.run(["ip", "netns", "delete", namespace], check=False)
 

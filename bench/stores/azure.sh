@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # Tiered storage against Azurite, Microsoft's emulator of Azure Blob Storage: checks a container, offloads to it and restores from it.
-#   bench/azure-compat.sh [path of esker]
+#   bench/stores/azure.sh [path of esker]
 # Installs Azurite below target/; needs Node.js with npm.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 esker=${1:-target/release/esker}
 folder=$(realpath -m "${CARGO_TARGET_DIR:-target}/azurite")
 azurite=$folder/node_modules/.bin/azurite-blob
 if [ ! -x "$azurite" ] && ! npm install --silent --no-save --prefix "$folder" azurite@3.35.0; then
-    echo "SKIP  bench/azure-compat.sh: Azurite can't be installed"
+    echo "SKIP  bench/stores/azure.sh: Azurite can't be installed"
     exit 0
 fi
 
@@ -41,4 +41,4 @@ PYTHON
 
 url="az://history/some/prefix?account=esker&endpoint=$endpoint"
 "$esker" bucket check "$url"
-bench/store-round-trip.sh "$esker" "$url"
+PYTHONPATH=bench python3 -B bench/stores/round_trip.py "$esker" "$url"

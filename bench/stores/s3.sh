@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # The object tier against an S3 server that somebody else wrote: moto (PyPI `moto[server,s3]`). Sets a bucket up, checks
 # it, offloads to it and restores from it, and shows what a missing bucket and a wrong endpoint look like.
-#   bench/s3-compat.sh [path of esker]
+#   bench/stores/s3.sh [path of esker]
 # Installs moto below target/, unless MOTO_SERVER names a moto_server.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 venv=${CARGO_TARGET_DIR:-target}/moto
 moto=${MOTO_SERVER:-$venv/bin/moto_server}
 if [ ! -x "$moto" ] && ! { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check "moto[s3]==5.*" flask flask-cors; }; then
-    echo "SKIP  bench/s3-compat.sh: moto can't be installed"
+    echo "SKIP  bench/stores/s3.sh: moto can't be installed"
     exit 0
 fi
 esker=${1:-${ESKER_BIN:-target/release/esker}}
@@ -50,7 +50,7 @@ step "set up, twice"
 step "check"
 "$esker" bucket check "$url"
 step "offload and restore"
-bench/store-round-trip.sh "$esker" "$url"
+PYTHONPATH=bench python3 -B bench/stores/round_trip.py "$esker" "$url"
 step "an endpoint where nobody listens"
 refused "can't reach the store" "$esker" bucket setup "${url/:$port/:1}"
 step "credentials in the URL"

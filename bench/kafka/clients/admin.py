@@ -87,7 +87,7 @@ def confluent_offsets(ring):
     consumer = kafka.Consumer({"bootstrap.servers": ring.bootstrap, "group.id": "unused"})
     at = lambda time: consumer.offsets_for_times([kafka.TopicPartition(topic, 0, time)], 30)[0].offset
     assert aged.from_bucket(ring, lambda: [at(1_000_000), at(1_000_005), at(1_000_500)]) == [0, 1, 50]
-    assert at(9_000_000) in (-1, 100), "librdkafka shows no record as the end"
+    assert at(9_000_000) == (100 if ring.aged else -1), "only the filler of --aged is later"
     place = kafka.TopicPartition(topic, 0, 10)
     deleted = admin.delete_records([place])[kafka.TopicPartition(topic, 0)].result(30)
     assert deleted.low_watermark == 10

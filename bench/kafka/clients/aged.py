@@ -1,8 +1,7 @@
-"""`ring.py --aged`: between writing and reading, records move to the bucket, where only a manifest lists them."""
+"""`../run --aged`: between writing and reading, records move to the bucket, where only a manifest lists them."""
 
 import json
 import time
-import urllib.request
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -12,7 +11,7 @@ T = TypeVar("T")
 # The parts that read what was written earlier. The others test live traffic or security.
 PARTS = ["ring", "groups", "admin", "console", "transactions", "compacted", "share"]
 # No record is served from memory, and each segment is folded into the manifest as soon as it is uploaded.
-SETTINGS = ["gateway.tail-cache=0", "gateway.objects.share-wait=0s", "gateway.objects.fold-segments=1", "gateway.read.replays-yield=false"]
+SETTINGS = {"gateway.tail-cache": 0, "gateway.objects.share-wait": "0s", "gateway.objects.fold-segments": 1}
 # Bookies always keep the newest closed segment, so one more record, with this key and value, follows those under test.
 FILLER = "filler"
 
@@ -69,6 +68,4 @@ def records(ring: Any, client: Any, topic: str, partition: int, count: int) -> l
 
 
 def object_reads(ring: Any) -> float:
-    with urllib.request.urlopen(f"http://{ring.http}/metrics", timeout=clients.PATIENCE) as response:
-        lines = response.read().decode().splitlines()
-    return sum(float(line.split()[-1]) for line in lines if line.startswith("esker_gateway_object_reads"))
+    return ring.gateways[0].metric("esker_gateway_object_reads")

@@ -1,8 +1,8 @@
 """Producers that live on while their topic is deleted and made anew under its name."""
 
 import contextlib
-import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
@@ -32,10 +32,11 @@ def busy(ring: Any, client: Any) -> None:
     ring.run("topic", "create", topic)
     with contextlib.contextmanager(client.live)(topic) as write:
         write(COUNT)
-        gone = threading.Thread(target=remake, args=(ring, topic))
-        gone.start()
-        while gone.is_alive():
-            write(COUNT)
+        with ThreadPoolExecutor() as pool:
+            gone = pool.submit(remake, ring, topic)
+            while not gone.done():
+                write(COUNT)
+            gone.result()
         remake(ring, topic)
         write(COUNT)
         check(client, topic)

@@ -91,7 +91,8 @@ class KafkaPython:
 
     def __init__(self, ring):
         try:
-            import kafka
+            # `kafka` alone would also find the directory bench/kafka.
+            import kafka.errors
         except ImportError as error:
             raise Skip(f"kafka-python is not installed: {error}")
         self.kafka, self.ring = kafka, ring
@@ -181,7 +182,7 @@ class KafkaJs:
     def run(self, script, document):
         environment = dict(os.environ, NODE_PATH=os.path.join(self.folder, "node_modules"),
                            KAFKAJS_NO_PARTITIONER_WARNING="1")
-        run = subprocess.run(["node", os.path.join(HERE, script)], input=json.dumps(document), text=True,
+        run = subprocess.run(["node", os.path.join(HERE, "js", script)], input=json.dumps(document), text=True,
                              env=environment, capture_output=True, timeout=PATIENCE)
         assert run.returncode == 0, run.stderr[-2000:]
         return run.stdout

@@ -18,9 +18,6 @@ Left = list[tuple[int, str, str]]
 
 def checks(ring: Any, present: list[Any]) -> Iterator[tuple[str, Callable[[], None]]]:
     """Pairs of a name and what to do."""
-    if ring.cluster:
-        # It has no bucket.
-        return
     left: Left = []
     writer = next((client for client in present if client.name != "native"), None)
     if writer:

@@ -1,5 +1,5 @@
 """Kafka Connect copies a file into a topic exactly once, and the topic into a file, while it is killed and the broker starts anew;
-MirrorMaker 2 keeps two clusters alike, both ways. `ring.py --only connect`; it takes some minutes."""
+MirrorMaker 2 keeps two clusters alike, both ways. `../run --only connect`; it takes some minutes."""
 
 import json
 import os
@@ -14,8 +14,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-import brokers
 import clients
+from harness.addresses import free_address, joined
+from harness.launcher import Cluster, running
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 LINES = 2000
@@ -70,7 +71,7 @@ class Program:
 
 def start_worker(ring: Any, project: str, settings: dict[str, str]) -> tuple[Program, str]:
     """A worker of Connect, in a group and with topics of the project's name, and the address for `put`."""
-    address = f"http://127.0.0.1:{brokers.free_ports(1)[0]}"
+    address = f"http://{joined(free_address())}"
     return Program(ring, "org.apache.kafka.connect.cli.ConnectDistributed", {
         "bootstrap.servers": ring.bootstrap, "group.id": project, "config.storage.topic": f"{project}-configs",
         "offset.storage.topic": f"{project}-offsets", "status.storage.topic": f"{project}-status",
@@ -144,8 +145,12 @@ def read(ring: Any, topic: str) -> list[str]:
 
 def mirror(ring: Any) -> None:
     libraries(ring)
-    other = brokers.Esker(ring.esker, False)
-    here, there = ("near", ring.bootstrap), ("far", other.bootstrap)
+    with running(ring.esker) as other:
+        mirror_with(ring, other)
+
+
+def mirror_with(ring: Any, other: Cluster) -> None:
+    here, there = ("near", ring.bootstrap), ("far", other.bootstrap_servers)
     settings = {"clusters": "near,far", "replication.factor": "-1", "sync.topic.acls.enabled": "false",
                 "refresh.topics.interval.seconds": "2",
                 "offset-syncs.topic.replication.factor": "-1", "checkpoints.topic.replication.factor": "-1",
@@ -155,38 +160,21 @@ def mirror(ring: Any) -> None:
         settings[f"{name}.bootstrap.servers"] = address
     for way in ("near->far", "far->near"):
         settings |= {f"{way}.enabled": "true", f"{way}.topics": "mirrored"}
-    numbers = "".join(f"{number}\n" for number in range(500)).encode()
-    ring.run("topic", "create", "mirrored", "--partitions", "1")
-    ring.run("produce", "mirrored", input=numbers)
-    far = Far(ring, other)
-    far.run("topic", "create", "mirrored", "--partitions", "1")
-    far.run("produce", "mirrored", input=numbers)
+    numbers = "".join(f"{number}\n" for number in range(500))
+    for broker in (ring.broker, other):
+        broker.require("topic", "create", "mirrored", "--partitions", "1")
+        broker.require("produce", "mirrored", stdin=numbers)
     maker = Program(ring, "org.apache.kafka.connect.mirror.MirrorMaker", settings)
     try:
-        for at, topic in ((far, "near.mirrored"), (ring, "far.mirrored")):
-            wait(partial(has, at, topic), f"{topic} does not come")
+        for at, topic in ((other, "near.mirrored"), (ring.broker, "far.mirrored")):
+            wait(partial(has, at, topic, numbers), f"{topic} does not come")
     finally:
         maker.kill()
-        other.stop()
     shutil.rmtree(maker.folder)
 
 
-class Far:
-    """The command line, for the other broker."""
-
-    def __init__(self, ring: Any, broker: Any) -> None:
-        self.esker, self.environment = ring.esker, {**os.environ, "ESKER_SERVER": broker.quic, "ESKER_CA": broker.ca}
-
-    def run(self, *command: str, input: bytes | None = None) -> bytes:
-        run = subprocess.run([self.esker, *command], input=input, capture_output=True, env=self.environment, timeout=clients.PATIENCE)
-        assert run.returncode == 0, run.stderr[-2000:]
-        return run.stdout
-
-
-def has(at: Any, topic: str) -> bool:
-    if topic not in at.run("topic", "list").decode():
-        return False
-    return read(at, topic) == [str(number) for number in range(500)]
+def has(at: Cluster, topic: str, lines: str) -> bool:
+    return topic in at.require("topic", "list").out and at.require("consume", topic, "--from=earliest", "--to-end").out == lines
 
 
 def wait(holds: Callable[[], bool], otherwise: str) -> None:

@@ -1,6 +1,6 @@
 """Debezium copies the changes of a PostgreSQL table into a topic, through Kafka Connect, which is killed while the table changes; the
 broker starts anew, in a cluster one gateway after the other. Each change comes once, and the topic, folded by key, is the table.
-`ring.py --only debezium`; it takes some minutes, and the servers of PostgreSQL or micromamba, which fetches them."""
+`../run --only debezium`; it takes some minutes, and the servers of PostgreSQL or micromamba, which fetches them."""
 
 import collections
 import glob
@@ -16,9 +16,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-import brokers
 import clients
 import connect
+from harness.addresses import free_address
 
 PASSWORD = secrets.token_hex()
 ROWS = 500
@@ -51,7 +51,7 @@ class Postgres:
     def __init__(self, ring: Any) -> None:
         self.programs = server_programs(ring)
         self.folder = tempfile.mkdtemp(prefix="esker-postgres-")
-        self.port = str(brokers.free_ports(1)[0])
+        self.host, self.port = map(str, free_address())
         # It does not run as root.
         self.user = "nobody" if os.getuid() == 0 else None
         if self.user:
@@ -61,7 +61,7 @@ class Postgres:
             out.write(PASSWORD)
         if self.user:
             shutil.chown(password, self.user)
-        settings = f"-p {self.port} -k {self.folder} -c listen_addresses=127.0.0.1 -c wal_level=logical"
+        settings = f"-p {self.port} -k {self.folder} -c listen_addresses={self.host} -c wal_level=logical"
         self.run("initdb", "-D", data, "-U", "postgres", "-A", "scram-sha-256", "--pwfile", password, "-E", "UTF8", "--no-locale")
         self.run("pg_ctl", "-D", data, "-l", os.path.join(self.folder, "log"), "-o", settings, "-w", "start")
 
@@ -71,7 +71,7 @@ class Postgres:
 
     def sql(self, text: str) -> str:
         command = [os.path.join(self.programs, "psql"), "-XqAt", "-v", "ON_ERROR_STOP=1",
-                   "-h", "127.0.0.1", "-p", self.port, "-U", "postgres"]  # fmt: skip
+                   "-h", self.host, "-p", self.port, "-U", "postgres"]  # fmt: skip
         run = subprocess.run(command, input=text, capture_output=True, text=True, env={**os.environ, "PGPASSWORD": PASSWORD},
                              timeout=clients.PATIENCE)  # fmt: skip
         assert run.returncode == 0, run.stderr[-2000:]
@@ -114,7 +114,7 @@ def copy_from(ring: Any, database: Postgres) -> None:
     })  # fmt: skip
     source = {
         "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput", "tasks.max": "1",
-        "database.hostname": "127.0.0.1", "database.port": database.port, "database.dbname": "postgres",
+        "database.hostname": database.host, "database.port": database.port, "database.dbname": "postgres",
         "database.user": "postgres", "database.password": PASSWORD, "topic.prefix": "shop", "table.include.list": "public.items",
         "decimal.handling.mode": "string", "exactly.once.support": "required",
         "topic.creation.default.replication.factor": "-1", "topic.creation.default.partitions": "3",

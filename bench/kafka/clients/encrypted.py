@@ -5,7 +5,8 @@ import subprocess
 import tempfile
 
 import clients
-from brokers import Esker
+from harness.addresses import loopback_host
+from harness.launcher import running
 
 COUNT = 1000
 
@@ -13,20 +14,13 @@ COUNT = 1000
 def checks(ring, present):
     """Pairs of a name and what to do."""
     def work():
-        if ring.cluster:
-            raise clients.Skip("standalone alone")
-        if not any(client.name == "librdkafka" for client in present):
-            raise clients.Skip("it takes librdkafka")
         with tempfile.TemporaryDirectory(prefix="esker-tls-") as folder:
-            for command in [["init"], ["issue", "--role", "gateway", "--name", "door", "--san", "127.0.0.1"]]:
+            for command in [["init"], ["issue", "--role", "gateway", "--name", "door", "--san", loopback_host()]]:
                 subprocess.run([ring.esker, "tls", *command, "--dir", folder], check=True, capture_output=True)
             file = lambda name: os.path.join(folder, name)
-            broker = Esker(ring.esker, True, sets=[
-                f"gateway.kafka.cert={file('door.pem')}", f"gateway.kafka.key={file('door.key')}"])
-            try:
-                write_and_read(broker.bootstrap, file("ca.pem"))
-            finally:
-                broker.stop()
+            settings = {"gateway.kafka.cert": file("door.pem"), "gateway.kafka.key": file("door.key")}
+            with running(ring.esker, settings=settings, options=["--auto-create-topics"]) as broker:
+                write_and_read(broker.bootstrap_servers, file("ca.pem"))
 
     return [("librdkafka writes and reads over TLS", work)]
 

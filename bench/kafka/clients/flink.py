@@ -1,5 +1,5 @@
 """Flink copies a topic exactly once through its Kafka sink, with each way that the sink has to name its transactions. It halts between
-a checkpoint and the commit that belongs to it, and is killed in the middle; the broker starts anew. `ring.py --only flink`; it takes
+a checkpoint and the commit that belongs to it, and is killed in the middle; the broker starts anew. `../run --only flink`; it takes
 some minutes."""
 
 import os

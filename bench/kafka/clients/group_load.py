@@ -2,7 +2,7 @@
 """Consumer groups of real clients: they grow and shrink under load, a coordinator is killed, and in the end every record
 was processed, each once after the final commit. The ring does this on its cluster; against any other:
 
-    group_load.py --bootstrap 127.0.0.1:9092,127.0.0.1:9093 [--rate 600] [--only librdkafka-range]
+    PYTHONPATH=bench bench/kafka/clients/group_load.py --bootstrap 127.0.0.1:9092,127.0.0.1:9093 [--rate 600] [--only librdkafka-range]
 
 Each scenario prints one line; the exit status is 0 only if all are good.
 """
@@ -18,7 +18,8 @@ import uuid
 import confluent_kafka as ck
 from confluent_kafka.admin import AdminClient
 
-from load import PARTITIONS, QUIET, Load, wait
+from harness.failure import Failure, wait_for
+from load import PARTITIONS, QUIET, start_load
 
 
 class Ledger:
@@ -149,14 +150,13 @@ class Fleet:
 
     def __init__(self, bootstrap, rate, name):
         self.bootstrap, self.group = bootstrap, f"g-{name}-{uuid.uuid4().hex[:6]}"
-        self.load, self.started = Load(bootstrap, f"groups-{name}", rate), time.monotonic()
+        self.load, self.started = start_load(bootstrap, f"groups-{name}", rate), time.monotonic()
         self.ledger, self.members, self.everybody = Ledger(), [], []
-        self.load.start()
 
     def work(self):
         """Everybody who is in the group gets records from now on."""
         before = [(one, one.mine) for one in self.members]
-        wait("a share for everybody", lambda: all(one.mine > mine for one, mine in before))
+        wait_for("members get no records", lambda: sum(one.mine == mine for one, mine in before), lambda idle: not idle, 0.05)
 
     def grow(self, member):
         self.members.append(member(self.ledger, self.bootstrap, self.load.topic, self.group))
@@ -169,13 +169,14 @@ class Fleet:
         gone = self.members.pop(0)
         gone.stop()
         gone.join(30)
+        assert not gone.is_alive(), "a member does not close"
         self.work()
 
     def finish(self):
         """What was done, in a line; it raises if a record was missed or processed twice."""
-        self.load.stop()
+        self.load.finish()
         wanted = {b"%d" % number for number in range(self.load.count)}
-        wait("reading all", lambda: wanted <= set(self.ledger.seen))
+        wait_for("records are not consumed", lambda: len(wanted - set(self.ledger.seen)), lambda left: not left)
         self.stop()
         again = sum(self.ledger.seen.values()) - len(self.ledger.seen)
         assert not again, f"{again} records were processed twice"
@@ -185,7 +186,7 @@ class Fleet:
         return f"{self.load.count} records, members {shares}, {time.monotonic() - self.started:.1f} s"
 
     def stop(self):
-        self.load.stopping.set()
+        self.load.abandon()
         for left in self.members:
             left.stop()
         for left in self.members:
@@ -312,7 +313,7 @@ def main():
         if args.only in name:
             try:
                 print(f"{name:28} ok, {work(args.bootstrap, args.rate, name, *members)}", flush=True)
-            except (AssertionError, TimeoutError, ck.KafkaException) as error:
+            except (AssertionError, Failure, ck.KafkaException) as error:
                 good = False
                 print(f"{name:28} FAILED: {error}", flush=True)
     sys.exit(0 if good else 1)

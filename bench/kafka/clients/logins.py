@@ -17,7 +17,8 @@ from typing import Any
 
 import clients
 import tokens
-from brokers import Esker, free_ports
+from harness.addresses import free_address, joined, loopback_host
+from harness.launcher import Node, running
 
 SCRAM = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
 CONFIGS = "org.apache.kafka.tools.ConfigCommand"
@@ -28,6 +29,7 @@ ROOT, ANN, WRONG = ("root", "a secret"), ("ann", "hers only"), "a secret"
 BOB, TIM = "bob", "tim"
 TOPIC = "guarded"
 SILENT = 10_000
+REFUSED = "esker_gateway_logins_refused_total"
 
 
 @dataclass
@@ -45,11 +47,11 @@ class Door:
     # The native door with its authority, and the process behind all of them.
     quic: str
     quic_authority: str
-    pid: int
+    node: Node
 
     def resident(self) -> int:
         """Bytes of memory that the broker has."""
-        with open(f"/proc/{self.pid}/statm") as out:
+        with open(f"/proc/{self.node.pid}/statm") as out:
             return int(out.read().split()[1]) * resource.getpagesize()
 
     def tool(self, name: str, mechanism: str, *arguments: str) -> str:
@@ -76,7 +78,7 @@ sasl.jaas.config=org.apache.kafka.common.security.{module}LoginModule required u
 @contextmanager
 def door(ring: Any) -> Iterator[Door]:
     with tempfile.TemporaryDirectory(prefix="esker-login-") as folder:
-        issue = ["issue", "--san", "127.0.0.1", "--role"]
+        issue = ["issue", "--san", loopback_host(), "--role"]
         for command in [["init"], [*issue, "gateway", "--name", "door"], [*issue, "client", "--name", ANN[0]]]:
             subprocess.run([ring.esker, "tls", *command, "--dir", folder], check=True, capture_output=True)
 
@@ -85,29 +87,25 @@ def door(ring: Any) -> Iterator[Door]:
 
         provider = tokens.Provider(folder)
         login = '["scram-sha-256", "scram-sha-512", "plain", "oauthbearer"]'
-        named = {"kafka": f"login={login}", "listeners.certified": f"client-ca={file('ca.pem')}", "listeners.brief": f"login={login}"}
-        certified, brief = (f"127.0.0.1:{port}" for port in free_ports(2))
-        sets = [f"gateway.{name}.{key}" for name, more in named.items()
-                for key in (f"cert={file('door.pem')}", f"key={file('door.key')}", more)]
-        broker = Esker(ring.esker, False, sets=[
-            *sets, f"gateway.listeners.certified.listen={certified}", f"gateway.listeners.brief.listen={brief}",
-            "gateway.listeners.brief.login-lifetime=1s", 'gateway.listeners.certified.principal=["RULE:CN=(.*?)(,.*)?/$1/"]',
-            f"gateway.tokens.keys={provider.keys}", f"gateway.tokens.issuer={tokens.ISSUER}",
-            f"gateway.tokens.audience={tokens.AUDIENCE}", 'gateway.quic.login=["scram-sha-512", "oauthbearer"]'])
-        try:
-            environment = {**os.environ, "ESKER_SERVER": broker.quic, "ESKER_CA": broker.ca}
+        certified, brief = joined(free_address()), joined(free_address())
+        settings = {
+            **{f"{name}.{key}": file(source) for name in ("kafka", "listeners.certified", "listeners.brief")
+               for key, source in (("cert", "door.pem"), ("key", "door.key"))},
+            "kafka.login": login, "quic.login": ["scram-sha-512", "oauthbearer"],
+            "listeners.certified.listen": certified, "listeners.certified.client-ca": file("ca.pem"),
+            "listeners.certified.principal": ["RULE:CN=(.*?)(,.*)?/$1/"],
+            "listeners.brief.listen": brief, "listeners.brief.login": login, "listeners.brief.login-lifetime": "1s",
+            "tokens.keys": provider.keys, "tokens.issuer": tokens.ISSUER, "tokens.audience": tokens.AUDIENCE,
+        }
+        with running(ring.esker, settings={f"gateway.{key}": value for key, value in settings.items()}) as broker:
             for (user, password), admin in ((ROOT, "true"), (ANN, "false")):
-                words = ["--new-password-file", "-", "--admin", admin]
-                subprocess.run([ring.esker, "user", "set", user, *words], input=password, env=environment, check=True, text=True,
-                               capture_output=True)
-            may = [["acl", "allow", f"User:{name}", *more] for name in (ANN[0], TIM)
-                   for more in (["read,write", f"topic:{TOPIC}"], ["read", "group:*"])]
-            for each in (["topic", "create", TOPIC], *may):
-                subprocess.run([ring.esker, *each], env=environment, check=True, capture_output=True)
-            yield Door(ring, broker.bootstrap, file("ca.pem"), folder, provider, certified, brief, broker.quic, broker.ca,
-                       broker.process.pid)
-        finally:
-            broker.stop()
+                broker.require("user", "set", user, "--new-password-file", "-", "--admin", admin, stdin=password)
+            broker.require("topic", "create", TOPIC)
+            for name in (ANN[0], TIM):
+                broker.require("acl", "allow", f"User:{name}", "read,write", f"topic:{TOPIC}")
+                broker.require("acl", "allow", f"User:{name}", "read", "group:*")
+            yield Door(ring, broker.bootstrap_servers, file("ca.pem"), folder, provider, certified, brief, broker.servers, str(broker.ca),
+                       broker.nodes[0])
 
 
 def tools(at: Door) -> None:
@@ -158,12 +156,14 @@ def kafka_python(at: Door, mechanism: str, password: str) -> str:
             def token(self) -> str:
                 return password
         common["sasl_oauth_token_provider"] = Tokens()
+    before = at.node.metric(REFUSED)
     try:
-        producer = kafka.KafkaProducer(**common, max_block_ms=5_000)
+        producer = kafka.KafkaProducer(**common, max_block_ms=5_000, bootstrap_timeout_ms=10_000)
         producer.send(TOPIC, mechanism.encode()).get(clients.PATIENCE)
         producer.close()
     except kafka.errors.KafkaError as error:
-        return f"authentication: {error}"
+        # It retries until its bootstrap times out, and does not report the cause.
+        return f"authentication failed: {error!r}" if at.node.metric(REFUSED) > before else repr(error)
     return ""
 
 
@@ -171,7 +171,7 @@ def kafkajs(at: Door, mechanism: str, password: str) -> str:
     folder = at.ring.node_folder
     asked = {"brokers": [at.bootstrap], "topic": TOPIC, "authority": at.authority, "mechanism": mechanism.lower(),
              "username": ANN[0], "password": password}
-    script = os.path.join(clients.HERE, "login.js")
+    script = os.path.join(clients.HERE, "js", "login.js")
     run = subprocess.run(["node", script], input=json.dumps(asked), text=True, capture_output=True,
                          env={**os.environ, "NODE_PATH": os.path.join(folder, "node_modules")}, timeout=2 * clients.PATIENCE)
     return "" if run.returncode == 0 else run.stderr[:600]
@@ -197,7 +197,7 @@ def native(at: Door, mechanism: str, password: str) -> str:
     command = [at.ring.esker, "produce", TOPIC, "--file", os.path.join(at.folder, "cluster"), "--server", at.quic,
                "--ca", at.quic_authority]
     run = subprocess.run([*command, *words], input=password, text=True, capture_output=True, timeout=2 * clients.PATIENCE)
-    return "" if run.returncode == 0 else f"login: {run.stderr[-600:]}"
+    return "" if run.returncode == 0 else run.stderr[-600:]
 
 
 CLIENTS: dict[str, Callable[[Door, str, str], str]] = {
@@ -206,6 +206,8 @@ CLIENTS: dict[str, Callable[[Door, str, str], str]] = {
 }
 # What they have no word for; Esker's own never tells a password, and its door takes one kind of proof here.
 WITHOUT = {("kafka-go", BY_TOKEN), ("esker", "PLAIN"), ("esker", SCRAM[0])}
+# These clients do not handle the error challenge of OAUTHBEARER (RFC 7628), and report a rejected token in other words.
+BAD_TOKEN = {"kafkajs": "Closed connection", "franz": "unexpected data in oauth response"}
 
 
 def log_in(client: str, at: Door, mechanism: str) -> None:
@@ -215,10 +217,8 @@ def log_in(client: str, at: Door, mechanism: str) -> None:
     refused = CLIENTS[client](at, mechanism, at.provider.token(TIM) if by_token else ANN[1])
     assert not refused, refused
     refused = CLIENTS[client](at, mechanism, at.provider.token(TIM, -300) if by_token else WRONG)
-    # kafkajs takes the word that a token is bad for a good one, and is cut off.
-    cut_off = client == "kafkajs" and by_token and "Closed connection" in refused
-    words = ("uthenticat", "invalid_token", "SASL", "login")
-    assert cut_off or any(word in refused for word in words), f"another proof: {refused or 'it is in'}"
+    words = [BAD_TOKEN[client]] if by_token and client in BAD_TOKEN else ["uthentication", "invalid_token", "SASL"]
+    assert any(word in refused for word in words), f"another proof: {refused or 'it is in'}"
 
 
 def certified(at: Door) -> None:
@@ -274,19 +274,13 @@ def silent(at: Door) -> None:
 
 def checks(ring: Any, present: list[Any]) -> Iterator[tuple[str, Callable[[], None]]]:
     """Pairs of a name and what to do."""
-    def skip() -> None:
-        raise clients.Skip("standalone alone")
-
-    if ring.cluster:
-        yield "clients log in", skip
-        return
     here = {client.name for client in present}
     with door(ring) as at:
         yield "kafka-configs and kafka-acls make a user, a quota and rules", lambda: tools(at)
         if "librdkafka" in here:
             yield "librdkafka shows a certificate", lambda: certified(at)
             yield "librdkafka logs in again while connected", lambda: again(at)
-        yield "strangers who say nothing keep nobody out", lambda: silent(at)
+            yield "strangers who say nothing keep nobody out", lambda: silent(at)
         for client in (client for client in CLIENTS if client in here or client == "esker"):
             for mechanism in (mechanism for mechanism in MECHANISMS if (client, mechanism) not in WITHOUT):
                 yield f"{client} logs in by {mechanism}", partial(log_in, client, at, mechanism)

@@ -1,6 +1,7 @@
 """Consumers that read in their own zone (KIP-392): the owner is in one, the consumer and another gateway in the other."""
 
-import urllib.request
+import re
+import subprocess
 
 import clients
 
@@ -9,8 +10,6 @@ TOPIC, COUNT, BATCH = "near", 600, 20
 
 class Zones:
     def __init__(self, ring, writer):
-        if not ring.cluster:
-            raise clients.Skip("it takes two gateways")
         self.ring = ring
         self.written = [(1_700_000_000_000 + number, b"key", b"%d " % number + b"x" * 1000, []) for number in range(COUNT)]
         for gateway in ring.gateways:
@@ -20,32 +19,33 @@ class Zones:
             writer.write(TOPIC, 0, "none", self.written[first : first + BATCH])
         listed = ring.run("partition", "list", TOPIC, "--json").decode()
         self.owner, self.other = ring.gateways
-        if f'"{self.other["id"]}"' in listed:
+        if f'"{self.other.name}"' in listed:
             self.owner, self.other = self.other, self.owner
 
     def put_in_zone(self, gateway):
         """Its zone is its name."""
-        with open(gateway["config"]) as file:
-            config = file.read()
-        assert "\n[gateway]\n" in config or config.startswith("[gateway]\n")
-        with open(gateway["config"], "w") as file:
-            file.write(config.replace("[gateway]\n", f'[gateway]\nzone = "{gateway["id"]}"\n', 1))
+        gateway.overrides["gateway.zone"] = gateway.name
         self.ring.restart_gateway(gateway)
 
     def counted(self, gateway, name):
-        metrics = urllib.request.urlopen(f"http://{gateway['addresses']['http']}/metrics", timeout=10).read().decode()
-        return sum(float(line.split()[-1]) for line in metrics.splitlines() if line.startswith(f"esker_gateway_{name}"))
+        return gateway.metric(f"esker_gateway_{name}")
 
     def read(self, client):
         sent, served = self.counted(self.owner, "kafka_sent_near"), self.counted(self.other, "kafka_near_bytes")
-        found = client.read(TOPIC, 0, COUNT, rack=self.other["id"])
+        found = client.read(TOPIC, 0, COUNT, rack=self.other.name)
         assert [offset for offset, _ in found] == list(range(COUNT)), f"{len(found)} records"
         assert all(got == expected for (_, got), expected in zip(found, self.written))
-        if client.name == "kcat":
-            return  # It is as old as the distribution's librdkafka: 2.0.2 stays at the owner.
+        if stays_at_leader(client):
+            assert self.counted(self.other, "kafka_near_bytes") == served, "it read in its zone"
+            return
         assert self.counted(self.owner, "kafka_sent_near") > sent, "the owner did not send the consumer to its zone"
         served = self.counted(self.other, "kafka_near_bytes") - served
         assert served > COUNT * 1000 / 2, f"{served} bytes were read in the zone"
+
+
+def stays_at_leader(client):
+    """Esker does not redirect the Fetch versions of librdkafka before 2.5. kcat uses the distribution's librdkafka."""
+    return client.name == "kcat" and re.search(r"librdkafka (1|2\.[0-4])\.", subprocess.check_output(["kcat", "-V"], text=True))
 
 
 def checks(ring, present):
@@ -61,4 +61,5 @@ def checks(ring, present):
 
     yield "each gateway is in a zone of its own", prepare
     for client in able if made else []:
-        yield f"{client.name} reads in its zone what is closed, and the rest at the owner", lambda: made[0].read(client)
+        where = "everything at the leader" if stays_at_leader(client) else "closed segments in its zone, and the rest at the leader"
+        yield f"{client.name} reads {where}", lambda: made[0].read(client)

@@ -3,12 +3,12 @@
 # repository, without its lock file and profiles. Then the consumer shares a group with librdkafka through rebalances and
 # a killed gateway.
 #
-#   bench/kafka/outside-consumer.sh ESKER        esker-bench must be in the same directory
+#   bench/kafka/clients/outside-consumer.sh ESKER
 #
 # The dependency is the commit HEAD, without uncommitted changes.
 set -euo pipefail
 esker=$(realpath "${1:?usage: outside-consumer.sh ESKER}")
-root=$(realpath "$(dirname "$0")/../..")
+root=$(realpath "$(dirname "$0")/../../..")
 example=$root/gateway/client/examples/consume.rs
 [ "$(wc -l <"$example")" -le 30 ] || { echo "$example has more than 30 lines" >&2; exit 1; }
 
@@ -23,5 +23,5 @@ cargo add --quiet tokio --features macros,rt-multi-thread,signal
 cargo build --quiet --target-dir "$folder/target"
 
 ESKER_RUST_CONSUMER=$folder/target/debug/consumer \
-    "$root/bench/kafka/run" "$esker" --cluster "$(dirname "$esker")/esker-bench" --only rust | tee "$folder/log"
+    "$root/bench/kafka/run" "$esker" --cluster --only rust | tee "$folder/log"
 grep -q '^ok  *the Rust consumer shares a group' "$folder/log" || { echo "the scenario did not run" >&2; exit 1; }

@@ -1,5 +1,5 @@
 """Apicurio Registry keeps its schemas in topics, as records that it reads anew at each start. It is killed, and the broker starts anew:
-schemas, ids and the rule of what is compatible are there again. `ring.py --only registry`; it takes some minutes, Java 21 and Maven."""
+schemas, ids and the rule of what is compatible are there again. `../run --only registry`; it takes some minutes, Java 21 and Maven."""
 
 import glob
 import json
@@ -13,9 +13,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-import brokers
 import clients
 import connect
+from harness.addresses import free_address
 
 APICURIO = "io.apicurio:apicurio-registry-app:3.3.3:tar.gz:all"
 JAVA = 21
@@ -51,10 +51,10 @@ class Registry(connect.Program):
     """Apicurio Registry, which answers as Confluent's does."""
 
     def __init__(self, ring: Any) -> None:
-        port, management = brokers.free_ports(2)
-        self.address, self.health = f"http://127.0.0.1:{port}/apis/ccompat/v7", f"http://127.0.0.1:{management}/health/ready"
-        settings = {"quarkus.http.host": "127.0.0.1", "quarkus.http.port": port,
-                    "quarkus.management.host": "127.0.0.1", "quarkus.management.port": management,
+        (host, port), (_, management) = free_address(), free_address()
+        self.address, self.health = f"http://{host}:{port}/apis/ccompat/v7", f"http://{host}:{management}/health/ready"
+        settings = {"quarkus.http.host": host, "quarkus.http.port": port,
+                    "quarkus.management.host": host, "quarkus.management.port": management,
                     "apicurio.storage.kind": "kafkasql", "apicurio.kafkasql.bootstrap.servers": ring.bootstrap}  # fmt: skip
         self.folder = tempfile.mkdtemp(prefix="esker-registry-")
         settings["java.io.tmpdir"] = self.folder

@@ -3,8 +3,8 @@ started anew before, so that nothing of the topic is in memory."""
 
 import json
 import time
-import urllib.request
 
+import aged
 import clients
 
 TOPIC, COUNT, BATCH = "replay", 400, 20
@@ -19,8 +19,6 @@ class Replay:
     """The topic, written once."""
 
     def __init__(self, ring, writer):
-        if ring.cluster:
-            raise clients.Skip("standalone alone")
         self.ring, self.written = ring, [record(number) for number in range(COUNT)]
         ring.run("topic", "create", TOPIC, "--config", "segment.bytes=65536", "--config", "local.retention.ms=0")
         for first in range(0, COUNT, BATCH):
@@ -40,19 +38,15 @@ class Replay:
             assert time.monotonic() < until, f"segments do not go to the bucket: {listed}"
             time.sleep(0.2)
 
-    def object_reads(self):
-        metrics = urllib.request.urlopen(f"http://{self.ring.http}/metrics", timeout=10).read().decode()
-        return sum(float(line.split()[-1]) for line in metrics.splitlines() if line.startswith("esker_gateway_object_reads"))
-
     def read(self, client, start):
         """Everything from there on is as it was written, and some of it came out of the bucket if it had to."""
-        before = self.object_reads()
+        before = aged.object_reads(self.ring)
         found = client.read(TOPIC, 0, COUNT - start, start)
         assert [offset for offset, _ in found] == list(range(start, COUNT)), f"{len(found)} records from {start} on"
         for offset, got in found:
             same = got == self.written[offset] if client.name != "native" else got[1:3] == self.written[offset][1:3]
             assert same, f"record {offset}: {got!r:.200}"
-        assert start >= self.boundary or self.object_reads() > before, "nothing was read from the bucket"
+        assert start >= self.boundary or aged.object_reads(self.ring) > before, "nothing was read from the bucket"
 
     def from_start(self, client):
         self.read(client, 0)

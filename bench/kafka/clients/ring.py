@@ -1,26 +1,28 @@
-#!/usr/bin/env python3
 """Real Kafka clients against Esker. Each client writes with every codec that it has; the one before it in the ring, and the
 native client, read it back: the same records in the same order at the same offsets. Then groups, what each admin client can
 do, times and idempotence.
 
-    ring.py --esker target/release/esker            starts `esker standalone` in a temporary folder
-    ring.py --esker ... --cluster esker-bench       the same against 3 bookies and 2 gateways
-    ring.py --esker ... --every-pair                all clients read what all wrote: three times as long
-    ring.py --esker ... --aged                      records are read from the bucket, where only manifests list them
-    ring.py --esker ... --only groups,console       these parts alone; --help names them
-Python packages: requirements.txt. kafkajs: `npm install` in the folder given with --node. A client that is missing is
-SKIPped with the reason. Exit status 0 only if nothing failed and at least one Kafka client ran."""
+    bench/kafka/run ESKER                          against `esker standalone`
+    bench/kafka/run ESKER --cluster                against 3 bookies and 2 gateways, without a bucket
+    bench/kafka/run ESKER --every-pair             all clients read what all wrote: three times as long
+    bench/kafka/run ESKER --aged                   records are read from the bucket, where only manifests list them
+    bench/kafka/run ESKER --only groups,console    these parts alone
+
+A client that is missing is reported as SKIP. The exit status is 0 only if nothing failed and at least one Kafka client ran."""
 
 import argparse
-import itertools
-import json
-import os
+import collections
+import multiprocessing
 import random
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
+import time
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
+from pathlib import Path
 
 import admin
 import aged
@@ -42,74 +44,49 @@ import streams
 import transactions
 import undelete
 import versions
-from brokers import free_ports, wait_ready
+from harness.launcher import STANDALONE, Cluster, node_names
 
 RECORDS = 300
+SETTINGS = {
+    # With the defaults, offload and compaction can start later than the checks wait.
+    "gateway.objects.share-wait": "1s", "gateway.objects.retention-interval": "2s", "gateway.retention.interval": "2s",
+    # Threads of idle priority would starve beside the other lanes.
+    "gateway.read.replays-yield": False,
+}
 
 
 class Ring:
-    """The broker, and how to reach it by both doors."""
+    """A running broker and the options of the run, as the parts use them."""
 
-    def __init__(self, arguments):
-        self.esker, self.node_folder = arguments.esker, arguments.node
-        self.folder, self.cluster = tempfile.mkdtemp(prefix="esker-ring-"), arguments.cluster
+    def __init__(self, arguments, broker):
+        self.esker, self.node_folder, self.cluster = arguments.esker, arguments.node, arguments.cluster
         self.every_pair, self.aged = arguments.every_pair, arguments.aged
-        if self.cluster:
-            self.start_cluster(self.cluster)
-        else:
-            self.server, self.bootstrap, self.http = (f"127.0.0.1:{port}" for port in free_ports(3))
-            self.ca = os.path.join(self.folder, "data", "tls", "ca.pem")
-            self.start_standalone()
-
-    def start_standalone(self):
-        data = os.path.join(self.folder, "data")
-        settings = [f"--set={setting}" for setting in aged.SETTINGS if self.aged]
-        self.process = subprocess.Popen([self.esker, "standalone", "--data", data, "--quic", self.server, "--kafka",
-                                         self.bootstrap, "--http", self.http, *settings])
-        wait_ready(self.process, self.http)
+        self.broker, self.gateways = broker, broker.gateways
+        self.server, self.ca, self.bootstrap = broker.servers, str(broker.ca), self.gateways[0].address("kafka")
 
     def restart(self):
         """The same standalone again, with nothing in memory."""
-        self.stop()
-        self.start_standalone()
-
-    def start_cluster(self, bench):
-        command = [bench, "cluster", "--metadata", "1", "--bookies", "3", "--gateways", "2", "--data", self.folder,
-                   "--esker", self.esker, "--json"]
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE)
-        cluster = json.loads(self.process.stdout.readline())
-        self.gateways = [role for role in cluster["roles"] if role["role"] == "gateway"]
-        self.server, self.ca = ",".join(g["addresses"]["quic"] for g in self.gateways), cluster["ca"]
-        self.bootstrap = self.gateways[0]["addresses"]["kafka"]
+        self.broker.restart(self.broker.nodes)
 
     def kafka_addresses(self):
-        return ",".join(gateway["addresses"]["kafka"] for gateway in self.gateways)
+        return self.broker.bootstrap_servers
 
     def gateway_at(self, port):
         """A broker's id says nothing of the process: ids are in the order in which gateways came."""
-        return next(g for g in self.gateways if g["addresses"]["kafka"].endswith(f":{port}"))
+        return next(gateway for gateway in self.gateways if gateway.addresses["kafka"][1] == port)
 
     def kill_gateway(self, gateway):
-        # Its process is another one after a restart.
-        command = [self.cluster, "cluster", "status", "--data", self.folder]
-        roles = json.loads(subprocess.run(command, check=True, capture_output=True, timeout=clients.PATIENCE).stdout)["roles"]
-        os.kill(next(role["pid"] for role in roles if role["id"] == gateway["id"]), signal.SIGKILL)
+        gateway.check_health()
+        self.broker.stop([gateway])
 
     def restart_gateway(self, gateway):
-        command = [self.cluster, "cluster", "restart", gateway["id"], "--data", self.folder]
-        subprocess.run(command, check=True, capture_output=True, timeout=clients.PATIENCE)
-        wait_ready(self.process, gateway["addresses"]["http"])
+        self.broker.restart([gateway])
 
     def run(self, *command, input=None):
-        environment = dict(os.environ, ESKER_SERVER=self.server, ESKER_CA=self.ca)
-        run = subprocess.run([self.esker, *command], input=input, capture_output=True, env=environment,
+        run = subprocess.run([self.esker, *command], input=input, capture_output=True, env=self.broker.connection,
                              timeout=clients.PATIENCE)
         assert run.returncode == 0, run.stderr[-2000:]
         return run.stdout
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait(60)
 
 
 def records(seed, plain):
@@ -132,19 +109,22 @@ def records(seed, plain):
 
 class Report:
     def __init__(self):
-        self.failed, self.passed, self.skipped = [], 0, []
+        self.counts = collections.Counter()
+
+    def note(self, result, text):
+        self.counts[result] += 1
+        # One write, because several processes print.
+        print(f"{result:5} {text}\n", end="", flush=True)
 
     def check(self, what, work):
+        began = time.monotonic()
         try:
             work()
-            self.passed += 1
-            print(f"ok    {what}", flush=True)
+            self.note("ok", f"{what} ({time.monotonic() - began:.1f} s)")
         except clients.Skip as reason:
-            self.skipped.append(what)
-            print(f"SKIP  {what}: {reason}", flush=True)
+            self.note("SKIP", f"{what}: {reason}")
         except Exception as error:  # a client may raise anything
-            self.failed.append(what)
-            print(f"FAIL  {what}: {type(error).__name__}: {str(error)[:600]}", flush=True)
+            self.note("FAIL", f"{what}: {type(error).__name__}: {str(error)[:600]}")
 
 
 def compare(written, found, plain):
@@ -195,31 +175,21 @@ def group_checks(ring, present):
                    lambda: check_group(ring, client, protocol))
 
 
-def change_checks(ring, present):
-    if any(client.name == "librdkafka" for client in present):
-        # It can't be imported without it.
-        import group_load
-        yield from group_load.change_checks(ring)
+def change_checks(ring, _):
+    # It can't be imported without librdkafka.
+    import group_load
+    yield from group_load.change_checks(ring)
 
 
-def load_checks(ring, present):
+def load_checks(ring, _):
     """Last, as gateways are killed."""
-    def skip(reason):
-        raise clients.Skip(reason)
-
-    if not ring.cluster:
-        yield "groups and producers under load, and gateways killed", lambda: skip("it takes two gateways")
-    elif not any(client.name == "librdkafka" for client in present):
-        yield "groups and producers under load, and gateways killed", lambda: skip("it takes librdkafka")
-    else:
-        # They can't be imported without it.
-        import group_load
-        import load
-        yield from group_load.checks(ring)
-        yield "librdkafka writes while owners are killed: each record once, in order", lambda: load.write_through_kills(ring)
+    import group_load
+    import load
+    yield from group_load.checks(ring)
+    yield "librdkafka writes while owners are killed: each record once, in order", lambda: load.write_through_kills(ring)
 
 
-# In this order. Each gives pairs of a name and what to do, which is done before the next pair is asked for.
+# Each gives pairs of a name and what to do, which is done before the next pair is asked for.
 PARTS = {
     "ring": ring_checks,
     "groups": group_checks,
@@ -248,36 +218,83 @@ PROGRAMS = {
     "debezium": debezium.checks,
     "registry": registry.checks,
 }
+# These need a bucket, or start a standalone broker of their own.
+STANDALONE_ONLY = {"undelete", "tls", "logins", "compacted", "replay"}
+# These need two gateways.
+CLUSTER_ONLY = {"near", "load"}
+REQUIRED_CLIENTS = {part: {"librdkafka"} for part in ("change", "tls", "share", "load")} | {"share-java": {"librdkafka", "java"}}
+# Each lane is a process with its own broker, on which its parts run in order. Other parts have a lane each.
+LANES = [["anew", "undelete", "admin", "console", "versions"], ["tls", "logins"], ["compacted", "share", "share-java"], ["change"],
+         ["transactions", "replay"], ["near", "rust", "load"]]
+
+
+def run_lane(arguments, kinds, names):
+    report, folder = Report(), Path(tempfile.mkdtemp(prefix="esker-ring-"))
+    nodes, settings = node_names() if arguments.cluster else STANDALONE, SETTINGS | (aged.SETTINGS if arguments.aged else {})
+    with Cluster(arguments.esker, folder, nodes, settings, mtls=True) as broker:
+        if arguments.cluster:
+            broker.bucket_url = ""
+        if "load" not in names:
+            # The other lanes can stall a node for longer than the default.
+            broker.settings["metadata.session-ttl"] = "10s"
+        broker.bootstrap()
+        ring = Ring(arguments, broker)
+        present = [kind(ring) for kind in kinds]
+        for name in names:
+            if missing := REQUIRED_CLIENTS.get(name, set()) - {kind.name for kind in kinds}:
+                report.note("SKIP", f"the part {name}: it needs {' and '.join(sorted(missing))}")
+                continue
+            for what, work in (PARTS | PROGRAMS)[name](ring, present):
+                report.check(what, work)
+        broker.check_health()
+    if report.counts["FAIL"]:
+        print(f"The broker's logs and data of {','.join(names)} are in {folder}", flush=True)
+    else:
+        shutil.rmtree(folder)
+    return report.counts
+
+
+def installed_clients(arguments, report):
+    for kind in (kind for kind in clients.ALL if kind.name not in arguments.without.split(",")):
+        try:
+            kind(argparse.Namespace(node_folder=arguments.node))
+            yield kind
+        except clients.Skip as reason:
+            report.note("SKIP", f"all checks of {kind.name}: {reason}")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--esker", required=True)
-    parser.add_argument("--cluster", metavar="ESKER_BENCH")
+    parser.add_argument("--cluster", action="store_true")
+    parser.add_argument("--jobs", type=int, default=3, help="run this many brokers at once (default: %(default)s)")
     parser.add_argument("--node", default="node-clients", help="folder in which kafkajs is installed")
     parser.add_argument("--without", metavar="NAME,...", default="", help="clients that are left out")
     parser.add_argument("--only", metavar="PART,...", help=f"of {','.join(PARTS | PROGRAMS)}")
     parser.add_argument("--aged", action="store_true", help=f"read from manifests in the bucket; runs {','.join(aged.PARTS)}")
     parser.add_argument("--every-pair", action="store_true", help="all read what all wrote, not each what the next one wrote")
     arguments = parser.parse_args()
-    left_out = [name for name in arguments.without.split(",") if name]
-    names = arguments.only.split(",") if arguments.only else aged.PARTS if arguments.aged else list(PARTS)
+    unsuited = STANDALONE_ONLY if arguments.cluster else CLUSTER_ONLY
+    names = arguments.only.split(",") if arguments.only else aged.PARTS if arguments.aged else [n for n in PARTS if n not in unsuited]
+    if wrong := [name for name in names if name in unsuited or name not in PARTS | PROGRAMS]:
+        parser.error(f"no such part {'with' if arguments.cluster else 'without'} --cluster: {','.join(wrong)}")
     if arguments.aged and (arguments.cluster or not set(names) <= {*aged.PARTS, "share-java"}):
         parser.error(f"--aged works only without --cluster, and with the parts {','.join(aged.PARTS)}")
-    parts = [(PARTS | PROGRAMS)[name] for name in names]
-    ring, report, present = Ring(arguments), Report(), []
-    try:
-        for kind in (kind for kind in clients.ALL if kind.name not in left_out):
-            report.check(f"{kind.name} is here", lambda: present.append(kind(ring)))
-        for name, work in itertools.chain.from_iterable(part(ring, present) for part in parts):
-            report.check(name, work)
-        assert ring.process.poll() is None, "the broker ended"
-    finally:
-        ring.stop()
-    if not report.failed:
-        shutil.rmtree(ring.folder, ignore_errors=True)
-    print(f"{report.passed} passed, {len(report.failed)} failed, {len(report.skipped)} skipped")
-    sys.exit(1 if report.failed or len(present) < 2 else 0)
+    report = Report()
+    kinds = list(installed_clients(arguments, report))
+    lanes = [[name for name in lane if name in names] for lane in LANES]
+    lanes += [[name] for name in names if not any(name in lane for lane in LANES)]
+    # The lanes inherit the handler, so that they stop their brokers.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    # Each of the programs needs both cores of a small machine.
+    jobs = 1 if set(names) & set(PROGRAMS) else arguments.jobs
+    with ProcessPoolExecutor(jobs, multiprocessing.get_context("fork")) as pool:
+        beside = [lane for lane in lanes if lane and "load" not in lane]
+        counts = sum(pool.map(partial(run_lane, arguments, kinds), beside), report.counts)
+    # Alone, because its groups rebalance under load and must not lose their sessions.
+    counts = sum((run_lane(arguments, kinds, lane) for lane in lanes if "load" in lane), counts)
+    print(f"{counts['ok']} passed, {counts['FAIL']} failed, {counts['SKIP']} skipped")
+    sys.exit(1 if counts["FAIL"] or len(kinds) < 2 else 0)
 
 
 if __name__ == "__main__":

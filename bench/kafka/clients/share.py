@@ -2,19 +2,19 @@
 
 import json
 import os
-import subprocess
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import aged
 import clients
 import compacted
 import console
-from brokers import Esker
+from harness.launcher import ENFORCE_ACLS, running
 from share_clients import ACCEPT, REJECT, RELEASE, RENEW, Consumer, Delivery, Librdkafka, Open, Program, ShareError, drain
 
 Checks = Iterator[tuple[str, Callable[[], None]]]
@@ -153,8 +153,6 @@ def compacted_topic(make: Callable[..., Queue]) -> None:
 
 def restart(make: Callable[..., Queue]) -> None:
     with make() as queue:
-        if queue.ring.cluster:
-            raise clients.Skip("it restarts a standalone broker")
         consumer = queue.consumer()
         queue.write(numbers(50))
         queue.read([consumer], 50)
@@ -171,28 +169,23 @@ def renewal(make: Callable[..., Queue]) -> None:
 
 
 def minimal_acls(ring: Any, open_consumer: Open) -> None:
-    broker = Esker(ring.esker, False, rules=True)
-
-    def acl(*words: str) -> None:
-        subprocess.run([ring.esker, "acl", *words, "--server", broker.quic, "--ca", broker.ca], check=True, capture_output=True)
-
-    try:
-        with Queue(broker, "guarded", open_consumer) as queue:
+    with running(ring.esker, settings=ENFORCE_ACLS) as broker:
+        broker.allow_everyone()
+        acl = partial(broker.require, "acl")
+        with Queue(SimpleNamespace(bootstrap=broker.bootstrap_servers), "guarded", open_consumer) as queue:
             queue.write(numbers(5))
             admin = queue.kafka.admin
             every = admin.AclBindingFilter(admin.ResourceType.ANY, None, admin.ResourcePatternType.ANY, None, None, admin.AclOperation.ANY,
                                            admin.AclPermissionType.ANY)
             queue.admin.delete_acls([every])[every].result()
             acl("allow", "User:ANONYMOUS", "read", "topic:guarded")
-            with closing(open_consumer(broker.bootstrap, "guarded", "guarded", 20)) as denied:
+            with closing(open_consumer(broker.bootstrap_servers, "guarded", "guarded", 20)) as denied:
                 try:
                     raise AssertionError(f"without Read on the group: {first_poll(denied)}")
                 except ShareError as error:
                     assert "authoriz" in str(error).lower(), error
             acl("allow", "User:ANONYMOUS", "read", "group:guarded")
             queue.read([queue.consumer()], 5)
-    finally:
-        broker.stop()
 
 
 def tools(make: Callable[..., Queue]) -> None:
@@ -238,6 +231,9 @@ LIVE_STORIES: dict[str, Callable[[Callable[..., Queue]], None]] = {
 
 def stories(ring: Any, client: str, open_consumer: Open, chosen: dict[str, Callable[[Callable[..., Queue]], None]]) -> Checks:
     for text, story in chosen.items():
+        # These need a bucket, or restart a standalone broker.
+        if ring.cluster and story in (compacted_topic, restart):
+            continue
         if not ring.aged or text in STORIES:
             yield f"share group of {client}: {text}", partial(story, partial(Queue, ring, f"{client}-{story.__name__}", open_consumer))
 
@@ -245,10 +241,9 @@ def stories(ring: Any, client: str, open_consumer: Open, chosen: dict[str, Calla
 def checks(ring: Any, present: list[Any]) -> Checks:
     """Pairs of a name and what to do."""
     names = {client.name for client in present}
-    if "librdkafka" not in names:
-        return
     yield from stories(ring, "librdkafka", Librdkafka, STORIES | LIVE_STORIES)
-    if not ring.aged:
+    # It starts its own standalone broker.
+    if not ring.aged and not ring.cluster:
         yield "share group of librdkafka: minimal ACLs", partial(minimal_acls, ring, Librdkafka)
     if "franz" in names:
         with closing(Program([os.path.join(ring.node_folder, "go-share")])) as program:
@@ -256,8 +251,6 @@ def checks(ring: Any, present: list[Any]) -> Checks:
 
 
 def java_checks(ring: Any, present: list[Any]) -> Checks:
-    if not {"librdkafka", "java"} <= {client.name for client in present}:
-        return
     folder = os.path.join(ring.node_folder, "java")
     with closing(Program(["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", f"{folder}:{folder}/libs/*", "Share"])) as program:
         more = {"a renewed record keeps its delivery count": renewal, "kafka-share-groups, kafka-groups and kafka-configs": tools}

@@ -1,5 +1,5 @@
 """Kafka Streams counts words, is killed in the middle and loses its disk; the broker starts anew. What Streams restores from its compacted
-topic gives the right counts. `ring.py --only streams`; it takes some minutes."""
+topic gives the right counts. `../run --only streams`; it takes some minutes."""
 
 import collections
 import json

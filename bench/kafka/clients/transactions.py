@@ -29,7 +29,8 @@ def checks(ring: Any, present: list[Any]) -> Iterator[tuple[str, Callable[[], No
     for name, command in copiers.items():
         if name in names:
             yield f"{name} copies a topic in transactions, over a restart", partial(copy, ring, name, command)
-    yield "kafka-transactions lists and describes them", partial(tools, ring)
+    if names & set(copiers):
+        yield "kafka-transactions lists and describes them", partial(tools, ring)
 
 
 def copy(ring: Any, name: str, command: list[str]) -> None:
@@ -68,7 +69,6 @@ def tools(ring: Any) -> None:
         raise clients.Skip("java is not installed")
     listed = console.tool(ring, "TransactionsCommand", "list").splitlines()
     names = [line.split()[0] for line in listed[1:]]
-    if not names:
-        raise clients.Skip("nobody has run a transaction")
+    assert names, f"the copiers' transactions are not listed: {listed}"
     described = console.tool(ring, "TransactionsCommand", "describe", "--transactional-id", names[0])
     assert "CompleteCommit" in described or "Empty" in described, described

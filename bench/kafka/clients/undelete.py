@@ -73,6 +73,5 @@ def survives(ring: Any, client: Any) -> None:
 
 
 def checks(ring: Any, present: list[Any]) -> Iterator[tuple[str, Callable[[], None]]]:
-    # The test cluster has no bucket, and therefore no grace period.
-    for client in (client for client in present if client.name in CONSUMERS and not ring.cluster):
+    for client in (client for client in present if client.name in CONSUMERS):
         yield f"a running consumer of {client.name} reads undeleted records after a reset", partial(survives, ring, client)

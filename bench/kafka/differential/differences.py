@@ -5,6 +5,8 @@ import re
 from pathlib import Path
 
 MANUAL = Path(__file__).resolve().parents[3] / "deploy/docs/kafka-compatibility.md"
+# A script in which each difference occurs.
+EXAMPLES = Path(__file__).with_suffix(".script")
 HEADING = "## Differences from Apache Kafka"
 
 
@@ -19,6 +21,10 @@ class Difference(enum.Enum):
     TIMED_OUT = "Commit after a transaction timeout"
     RESTORED_RECORDS = "Records after a restore"
     RESTORED_OFFSETS = "Committed offsets after a restore"
+
+    @property
+    def label(self) -> str:
+        return f"intended difference: {self.value}"
 
 
 def check_manual() -> None:

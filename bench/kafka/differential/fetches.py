@@ -9,7 +9,7 @@ from differences import Difference
 from harness.client import error_name
 from harness.failure import PATIENCE, Failure
 from harness.script import Step
-from log import ALL_BYTES, Log, Record, Snapshot, batches, decode
+from log import ALL_BYTES, Inconsistent, Log, Record, Snapshot, batches, decode
 from observe import expect, observe, position
 from partition import Partition
 from world import NotApplicable, World
@@ -61,7 +61,7 @@ def fetch(world: World, step: Step) -> None:
                 break
         check_isolation(partition, log, (record.offset for record in found if committed))
         if expected and offset <= expected[-1].offset:
-            raise Failure(f"{log.client.name}: Fetch stalls", f"at offset {offset}; the log has {snapshot.records}")
+            raise Inconsistent(f"{log.client.name}: Fetch stalls", f"at offset {offset}; the log has {snapshot.records}")
         expect(log, "the result of Fetch", found, expected)
 
     observe(world, partition, read)

@@ -4,7 +4,7 @@ import time
 
 from differences import Difference
 from harness.failure import Failure
-from log import Record, Snapshot
+from log import Inconsistent, Record, Snapshot
 from partition import Partition
 from script import NO_TIMESTAMP
 from world import World
@@ -35,7 +35,7 @@ def check(world: World, partition: Partition, kafka: Snapshot, esker: Snapshot) 
     for record in missing:
         if not compaction_may_remove(world, partition, kafka, record, present):
             kind = "a record is missing" if record.kind == "data" else "a transaction marker is missing"
-            raise Failure(kind, f"{record}; Esker has {esker.records}")
+            raise Inconsistent(kind, f"{record}; Esker has {esker.records}")
     if missing:
         world.tolerate(Difference.CLEANING_TIME)
 
@@ -91,7 +91,7 @@ def exceeded_size(world: World, partition: Partition, record: Record, esker: Sna
         estimate = SNAPSHOT_BYTES_MAX * (1 + len({each.producer for each in partition.history} - {-1}))
         sizes.append(max([estimate, *(segment.size for segment in segments if not segment.closed)]))
     if sum(sizes) < min(limits):
-        raise Failure("retention keeps fewer bytes than configured", f"segments of {sizes} bytes from offset {esker.start}")
+        raise Inconsistent("retention keeps fewer bytes than configured", f"segments of {sizes} bytes from offset {esker.start}")
     return True
 
 

@@ -14,6 +14,10 @@ LATEST, EARLIEST = -1, -2
 ALL_BYTES = 1 << 20
 
 
+class Inconsistent(Failure):
+    """A result does not match the snapshot. That is no fault if the log was cleaned in between."""
+
+
 class Record(NamedTuple):
     offset: int
     # `data`, or a transaction marker: `commit`, `abort`.

@@ -13,14 +13,27 @@ from pathlib import Path
 
 import differences
 import shares
-from apache import ApacheKafka
 from generate import generate, with_members
+from harness.apache import NO_CLEANUP, ApacheKafka
 from harness.script import Script, parse, render
 from runner import STEPS, Finding, Runner
 from shrink import Shrinker, reproduce
 
-# From this many seeds on, a step that never took effect is a fault of the test.
+# From this many seeds on, a step that never took effect or an intended difference that never occurred fails the run.
 COVERING_SEEDS = 100
+KAFKA_PROPERTIES = NO_CLEANUP + """\
+offsets.topic.num.partitions=4
+group.coordinator.append.linger.ms=0
+transaction.state.log.num.partitions=4
+transaction.abort.timed.out.transaction.cleanup.interval.ms=500
+share.coordinator.state.topic.num.partitions=4
+group.share.min.heartbeat.interval.ms=1000
+group.initial.rebalance.delay.ms=0
+group.consumer.assignment.interval.ms=0
+group.consumer.session.timeout.ms=1800000
+group.consumer.max.session.timeout.ms=1800000
+log.index.size.max.bytes=65536
+"""
 
 
 def seeds(text: str) -> list[int]:
@@ -63,13 +76,16 @@ def run(runner: Runner, scripts: dict[str, Script], options: argparse.Namespace)
     unused = [verb for verb in STEPS if not counts[verb]] if len(scripts) >= COVERING_SEEDS else []
     if unused:
         print(f"FAIL these steps never took effect: {', '.join(unused)}")
+    obsolete = [each.value for each in differences.Difference if not counts[each.label]] if differences.EXAMPLES.stem in scripts else []
+    if obsolete:
+        print(f"FAIL these differences are tolerated, but did not occur: {', '.join(obsolete)}")
     for kind, findings in by_kind.items():
         print(f"FAIL {kind}: {', '.join(findings)}")
     print(f"{len(scripts) - failed} passed, {failed} failed in {time.monotonic() - began:.0f} s", flush=True)
     for kind, findings in by_kind.items():
         if options.shrink and re.search(options.kind, kind):
             shrink(runner, kind, {name: (scripts[name], finding) for name, finding in findings.items()}, options.shrink)
-    return not failed and not unused
+    return not failed and not unused and not obsolete
 
 
 def shrink(runner: Runner, kind: str, failed: dict[str, tuple[Script, Finding]], seconds: int) -> None:
@@ -94,19 +110,21 @@ def main() -> None:
         print("\n".join(f"# {name}\n{render(script)}" for name, script in scripts.items()), end="")
         return
     differences.check_manual()
+    if len(scripts) >= COVERING_SEEDS:
+        scripts[differences.EXAMPLES.stem] = parse(differences.EXAMPLES.read_text())
     shares.libs = options.libs
     # Worker processes inherit the handler, so that they stop their clusters too.
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     directory = Path(tempfile.mkdtemp(prefix="esker-differential-"))
-    kafka = ApacheKafka(options.libs, directory / "kafka")
+    kafka = ApacheKafka(options.libs, directory / "kafka", KAFKA_PROPERTIES)
     try:
-        kafka.wait_ready()
-        passed = run(Runner(options.esker.resolve(), kafka.address, directory, options.clusters, options.sharing), scripts, options)
+        kafka.start()
+        passed = run(Runner(options.esker.resolve(), kafka.addresses[1], directory, options.clusters, options.sharing), scripts, options)
     finally:
         kafka.stop()
-        shutil.rmtree(directory / "kafka" / "data", ignore_errors=True)
+        shutil.rmtree(kafka.data(1), ignore_errors=True)
     if passed:
         shutil.rmtree(directory)
     sys.exit(0 if passed else 1)

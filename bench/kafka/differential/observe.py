@@ -1,21 +1,12 @@
 """Runs a read on both brokers. The expected result is a function of a broker's log: Kafka validates that function, and
 `guarantees` compares the logs. So results are equal where the logs are equal, and consistent where Esker has cleaned more."""
 
-import time
 from collections.abc import Callable
 
 import guarantees
-from harness.failure import Failure
-from log import Log, Snapshot
+from log import Inconsistent, Log, Snapshot
 from partition import Partition
 from world import World
-
-# During a compaction pass, two reads may see the same segment before and after it was cleaned, in either order.
-PASS_SECONDS = 10
-
-
-class Inconsistent(Failure):
-    """A result does not match the snapshot. That is no fault if the log was cleaned in between."""
 
 
 def expect(log: Log, what: str, found: object, expected: object) -> None:
@@ -23,23 +14,29 @@ def expect(log: Log, what: str, found: object, expected: object) -> None:
         raise Inconsistent(f"{log.client.name}: {what} is wrong", f"expected {expected}, got {found}")
 
 
+def current_snapshot(partition: Partition) -> Snapshot:
+    if partition.was_compacted():
+        # What a gateway has read ahead for a connection can be from before the last compaction.
+        partition.esker.client.close()
+    return partition.esker.snapshot()
+
+
 def observe(world: World, partition: Partition, read: Callable[[Log, Snapshot], None] = lambda log, snapshot: None) -> Snapshot:
     """Returns the snapshot of Esker that `read` was consistent with."""
     kafka = partition.read_kafka()
     read(partition.kafka, kafka)
-    esker, deadline = partition.esker.snapshot(), time.monotonic() + PASS_SECONDS
+    esker = current_snapshot(partition)
     while True:
         try:
             guarantees.check(world, partition, kafka, esker)
             read(partition.esker, esker)
             return esker
-        except Failure as failure:
-            before, esker = esker, partition.esker.snapshot()
-            if esker.start > before.start or (partition.was_compacted() and set(esker.records) < set(before.records)):
-                continue
-            if not (isinstance(failure, Inconsistent) and partition.was_compacted() and time.monotonic() < deadline):
+        except Inconsistent:
+            # The read is repeated only if the log has shrunk since the snapshot, so this ends.
+            before, esker = esker, current_snapshot(partition)
+            if not (esker.start > before.start or partition.was_compacted() and set(esker.records) < set(before.records)):
                 raise
-            time.sleep(0.5)
+            world.counts["RETRY of a read, because retention or compaction ran during it"] += 1
 
 
 def position(partition: Partition, log: Log, snapshot: Snapshot, where: str) -> int:

@@ -20,7 +20,7 @@ import outages
 import producers
 import shares
 import topics
-from cluster import Cluster
+from cluster import AgeingCluster
 from harness.client import Address
 from harness.failure import Failure
 from harness.script import Script, Step
@@ -118,10 +118,10 @@ class Runner:
 
     def run_batch(self, batch: list[tuple[int, Script]]) -> list[tuple[int, Outcome]]:
         directory = Path(tempfile.mkdtemp(prefix="cluster-", dir=self.directory))
-        cluster = Cluster(self.esker, directory, next((step.args for step in batch[0][1] if step.verb == "cluster"), {}))
+        cluster = AgeingCluster(self.esker, directory, next((step.args for step in batch[0][1] if step.verb == "cluster"), {}))
         rendezvous, outcomes = Rendezvous(len(batch)), [Outcome(directory) for _ in batch]
         try:
-            cluster.start()
+            cluster.bootstrap()
             threads = [threading.Thread(target=self.run_script, args=(script, cluster, rendezvous, outcome), daemon=True)
                        for (_, script), outcome in zip(batch, outcomes, strict=True)]
             for thread in threads:
@@ -133,12 +133,12 @@ class Runner:
             for (_, script), outcome in zip(batch, outcomes, strict=True):
                 outcome.fail(failure, len(script) - 1)
         finally:
-            cluster.stop()
-        for name in ("data", "bucket", "tls"):
-            shutil.rmtree(directory / name, ignore_errors=True)
+            cluster.stop(cluster.nodes)
+        for path in (cluster.bucket, cluster.ca.parent, *(node.data for node in cluster.nodes)):
+            shutil.rmtree(path, ignore_errors=True)
         return [(index, outcome) for (index, _), outcome in zip(batch, outcomes, strict=True)]
 
-    def run_script(self, script: Script, cluster: Cluster, rendezvous: Rendezvous, outcome: Outcome) -> None:
+    def run_script(self, script: Script, cluster: AgeingCluster, rendezvous: Rendezvous, outcome: Outcome) -> None:
         world = World(self.kafka, cluster, rendezvous.together)
         run_steps(world, script, lambda step: STEPS[step.verb](world, step), rendezvous, outcome)
 

@@ -14,7 +14,7 @@ from log import Log, Snapshot
 from observe import expect, observe
 from world import NotApplicable, World
 
-RING = Path(__file__).resolve().parents[1]
+RING = Path(__file__).resolve().parents[1] / "clients"
 sys.path.append(str(RING))
 from share_clients import ACCEPT, REJECT, RELEASE, Delivery, Librdkafka, Open, Program, ShareError, drain  # noqa: E402
 

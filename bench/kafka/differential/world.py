@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from cluster import GATEWAYS, Cluster
+from cluster import AgeingCluster
 from differences import Difference
 from harness.client import Address, Client
 from harness.failure import Failure
@@ -48,14 +48,14 @@ class Producer:
 
 
 class World:
-    def __init__(self, kafka: Address, cluster: Cluster, together: Callable[[Callable[[], Any]], Any]) -> None:
+    def __init__(self, kafka: Address, cluster: AgeingCluster, together: Callable[[Callable[[], Any]], Any]) -> None:
         """`together` runs an action once, when all scripts on the cluster have reached it."""
         self.cluster, self.together = cluster, together
         self.kafka = Client("Kafka", [kafka])
-        self.esker = Client("Esker", [cluster.addresses[gateway, "kafka"] for gateway in GATEWAYS])
+        self.esker = Client("Esker", cluster.brokers)
         # The brokers that get writes and configuration changes. For a mirror topic that is Kafka alone.
         self.writable = [self.kafka, self.esker]
-        self.console = Console({cluster.addresses[gateway, "kafka"]: cluster.addresses[gateway, "console"] for gateway in GATEWAYS})
+        self.console = Console({gateway.addresses["kafka"]: gateway.addresses["console"] for gateway in cluster.gateways})
         self.prefix, self.began_ms = uuid.uuid4().hex[:10], int(time.time() * 1000)
         self.topics: dict[str, Topic] = {}
         self.producers: dict[str, Producer] = {}
@@ -95,4 +95,4 @@ class World:
         return kafka
 
     def tolerate(self, difference: Difference) -> None:
-        self.counts[f"intended difference: {difference.value}"] += 1
+        self.counts[difference.label] += 1

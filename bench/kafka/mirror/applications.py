@@ -11,12 +11,13 @@ from pathlib import Path
 
 import connect
 from cases import transact
+from clients import Skip
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import ResourceType
+from harness.apache import LIGHT_JVM
 from harness.failure import PATIENCE, Failure, wait_for
 from scene import Scene, expect
 from side import Side, output
-from source import LIGHT
 
 # Partition and offset.
 Position = tuple[int, int]
@@ -63,11 +64,13 @@ def groups(scene: Scene) -> str:
     environment = {**os.environ, "GOTOOLCHAIN": "local", "GOFLAGS": "-mod=readonly"}
     subprocess.run(["go", "build", "-o", go, "."], cwd=Path(connect.HERE, "go"), env=environment, check=True)
     members: dict[str, Member] = {
-        "Java": partial(program_member, ["java", *LIGHT, "-cp", connect.compiled(scene.args, "java", "Ring.java"), "Ring"]),
+        "Java": partial(program_member, ["java", *LIGHT_JVM, "-cp", connect.compiled(scene.args, "java", "Ring.java"), "Ring"]),
         "franz-go": partial(program_member, [go, "franz"]),
         "librdkafka": partial(librdkafka_member, "classic"),
     }
-    if not scene.source.version.startswith("3."):
+    if scene.source.version.startswith("3."):
+        print(f"SKIP  mirror case groups with the consumer protocol: Kafka {scene.source.version} does not enable it", flush=True)
+    else:
         members["librdkafka-KIP-848"] = partial(librdkafka_member, "consumer")
     old.create(topic, PARTITIONS)
     transact(old, topic, PARTITIONS, range(6))
@@ -89,7 +92,7 @@ def groups(scene: Scene) -> str:
 def share_group(scene: Scene) -> str:
     old, new, topic, group = scene.old, scene.new, "pending-jobs", "pending-workers"
     if scene.source.version.startswith("3."):
-        return "skipped: this Kafka has no share groups"
+        raise Skip(f"Kafka {scene.source.version} has no share groups")
 
     def work(side: Side, count: int) -> list[str]:
         options = ["--topic", topic, "--group", group, "--max-messages", str(count)]
@@ -125,7 +128,7 @@ def running(process: subprocess.Popen[bytes]) -> None:
 def streams(scene: Scene) -> str:
     """The second instance has no local state: it restores its counts from the mirrored changelog."""
     old, new, source, target = scene.old, scene.new, "streams-lines", "streams-counts"
-    java = ["java", "-Xmx512m", *LIGHT, f"-Djava.io.tmpdir={scene.directory}",
+    java = ["java", "-Xmx512m", *LIGHT_JVM, f"-Djava.io.tmpdir={scene.directory}",
             "-cp", connect.compiled(scene.args, "streams", "WordCount.java")]
     chance, expected = random.Random(7), collections.Counter[bytes]()
 
@@ -172,7 +175,7 @@ def streams(scene: Scene) -> str:
 
 def flink(scene: Scene) -> str:
     old, new, source, target, savepoint = scene.old, scene.new, "flink-in", "flink-out", scene.directory / "savepoint"
-    java = ["java", "-Xmx1g", *LIGHT, f"-Djava.io.tmpdir={scene.directory}", f"-Dsavepoint={savepoint}",
+    java = ["java", "-Xmx1g", *LIGHT_JVM, f"-Djava.io.tmpdir={scene.directory}", f"-Dsavepoint={savepoint}",
             "-cp", connect.compiled(scene.args, "flink", "Copy.java")]
     numbers, lines = itertools.count(), list[str]()
 

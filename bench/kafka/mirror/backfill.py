@@ -13,10 +13,9 @@ from contextlib import suppress
 from pathlib import Path
 
 import connect
-from brokers import free_ports
-from cluster import Cluster
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import OffsetSpec
+from harness.addresses import free_address, joined
 from harness.failure import PATIENCE, Failure
 from scene import Scene, expect
 
@@ -41,14 +40,6 @@ tasks.max = {tasks}
 new.producer.batch.size = 1000000
 new.producer.linger.ms = 5
 """
-
-
-class Production(Cluster):
-    """Default sizes and timers. Nothing is offloaded during the measurement."""
-
-    def settings(self, node: str) -> dict[str, object]:
-        tuned = re.compile(r"\.(journal\.|shards|tail-cache|objects\.|groups\.|read\.|thread-priorities)")
-        return {key: value for key, value in super().settings(node).items() if not tuned.search(key)}
 
 
 def fill(scene: Scene, topic: str, partitions: int, records: int, replicas: int) -> None:
@@ -97,7 +88,7 @@ def backfill(scene: Scene) -> str:
 
         # The alias names the copy, and the offsets of the connector.
         settings = MIRROR_MAKER.replace("old", f"old{turn}").format(
-            **{f"old{turn}": scene.source.bootstrap}, new=scene.new.bootstrap, topic=topic, tasks=os.cpu_count())
+            **{f"old{turn}": scene.source.bootstrap_servers}, new=scene.new.bootstrap, topic=topic, tasks=os.cpu_count())
         (scene.directory / "mm2.properties").write_text(settings)
         main = "org.apache.kafka.connect.mirror.MirrorMaker"
         java = ["java", "-Xmx2g", "-cp", connect.libraries(scene.args)]
@@ -115,7 +106,7 @@ def wide(scene: Scene) -> str:
     topic, partitions, records = "wide-events", scene.args.partitions, scene.args.megabytes * 1_000_000 // RECORD_BYTES
     fill(scene, topic, partitions, records, 1)
     scene.configure("wide")
-    address, done = f"127.0.0.1:{free_ports(1)[0]}", threading.Event()
+    address, done = joined(free_address()), threading.Event()
     process = scene.run("--http", address)
 
     def buffer_samples() -> list[int]:

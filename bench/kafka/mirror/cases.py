@@ -13,7 +13,6 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from cluster import GATEWAYS
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import ResourceType
 from harness.failure import PATIENCE, Failure, wait_for
@@ -61,8 +60,7 @@ def compacted(side: Side, topic: str) -> None:
 
 
 def object_reads(scene: Scene) -> float:
-    pages = [urllib.request.urlopen(f"http://{scene.cluster.address(node, 'http')}/metrics", timeout=PATIENCE).read() for node in GATEWAYS]
-    return sum(float(found) for page in pages for found in re.findall(rb"^esker_gateway_object_reads\S* (\S+)", page, re.MULTILINE))
+    return sum(gateway.metric("esker_gateway_object_reads") for gateway in scene.cluster.gateways)
 
 
 def evict(scene: Scene, topics: dict[str, int]) -> None:
@@ -72,7 +70,7 @@ def evict(scene: Scene, topics: dict[str, int]) -> None:
         scene.new.alter(topic, {"local.retention.ms": "0"})
 
     def on_bookies() -> list[str]:
-        urls = [f"http://{scene.cluster.address(GATEWAYS[0], 'console')}/api/v1/topics/{topic}/segments?partition={index}"
+        urls = [f"http://{scene.cluster.gateways[0].address('console')}/api/v1/topics/{topic}/segments?partition={index}"
                 for topic, count in topics.items() for index in range(count)]
         return [url for url in urls if json.load(urllib.request.urlopen(url, timeout=PATIENCE))["segments"][0]["bookies"]]
 
@@ -112,11 +110,11 @@ def copy(scene: Scene) -> str:
                 first, _ = scene.run(), scene.run()
                 scene.catch_up("copy-trimmed", "copy-compacted")
                 first.kill()
-                scene.cluster.kill(GATEWAYS[0])
+                scene.cluster.kill("gateway-1")
             leader = old.leaders("copy-transactions")[0]
             scene.source.stop([leader])
             wait_for("Kafka elects no leader", lambda: old.leaders("copy-transactions")[0], lambda now: now not in (leader, -1))
-            scene.source.launch([leader])
+            scene.source.start([leader])
             scene.run()
         finally:
             done.set()
@@ -311,7 +309,7 @@ def diverge(scene: Scene) -> str:
     scene.source.stop([node])
     (log,) = (scene.source.data(node) / f"{truncated}-0").glob("*.log")
     os.truncate(log, log.stat().st_size // 2)
-    scene.source.launch([node])
+    scene.source.start([node])
     for topic in (recreated, truncated):
         old.write(topic, [f"after {number}" for number in range(12)])
     scene.run()

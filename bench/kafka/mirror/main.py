@@ -20,9 +20,11 @@ import round_trip
 import settings
 import standby
 import tiered
-from cluster import Cluster
+from clients import Skip
+from cluster import AgeingCluster
+from harness.apache import LIGHT_JVM
 from scene import Scene
-from source import CLEANS_EVERY_SECOND, LIGHT, NEVER_CLEANS, ONE_NODE, Source
+from source import CLEANS_EVERY_SECOND, NEVER_CLEANS, ONE_NODE, Source
 
 CHECKS = {case.__name__: case for case in [
     cases.copy, cases.promote, applications.groups, applications.streams, applications.flink, settings.settings, cases.back, cases.share,
@@ -53,22 +55,29 @@ def arguments() -> argparse.Namespace:
 def passes(name: str, args: argparse.Namespace, directory: Path, source: Source) -> bool:
     directory.mkdir()
     options = {"tail-cache": "0"} if name == "aged" else {}
-    kind = backfill.Production if name in MEASUREMENTS else round_trip.Secured if name == "round_trip" else Cluster
-    cluster = kind(args.esker, directory, options)
+    cluster = AgeingCluster(args.esker, directory, options)
+    if name in MEASUREMENTS:
+        # Default sizes and timers. Nothing is offloaded during the measurement.
+        cluster.settings, cluster.bucket_url = {"metadata.session-ttl": "6s"}, ""
+    if name == "round_trip":
+        cluster.settings |= round_trip.SECURED
     scene, started = Scene(args, directory, source, cluster), time.monotonic()
     try:
-        cluster.start()
+        cluster.bootstrap()
         seen = (CHECKS | MEASUREMENTS)[name](scene)
         cluster.check_health()
         moves = f"; Kafka moved {scene.leader_moves} leaders meanwhile" if scene.leader_moves else ""
         print(f"ok    {name} ({time.monotonic() - started:.0f} s): {seen}{moves}", flush=True)
+        return True
+    except Skip as reason:
+        print(f"SKIP  mirror case {name}: {reason}", flush=True)
         return True
     except Exception:
         print(f"FAIL  {name}; the logs are in {directory}\n{traceback.format_exc()}", flush=True)
         return False
     finally:
         scene.stop()
-        cluster.stop()
+        cluster.stop(cluster.nodes)
 
 
 def source_properties(name: str) -> str:
@@ -83,7 +92,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     failed = []
     for number, (properties, names) in enumerate(itertools.groupby(args.only, source_properties)):
-        source = Source(args.libs, directory / f"kafka-{number}", [] if "backfill" in args.only else LIGHT, properties)
+        source = Source(args.libs, directory / f"kafka-{number}", [] if "backfill" in args.only else LIGHT_JVM, properties)
         try:
             if properties == tiered.TIERED:
                 tiered.compile_tier(args.libs, source.directory)

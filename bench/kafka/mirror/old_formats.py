@@ -21,11 +21,11 @@ def old_formats(scene: Scene) -> str:
     scene.old.create(TOPIC, 1, {"cleanup.policy": "compact"}, replicas=1)
     wait_for("Kafka creates no segment", segment.exists, bool)
     source.processes[1].terminate()
-    source.processes[1].wait()
+    source.processes.pop(1).wait()
     count = int(output("java", "-cp", f"{scene.args.tools}/*", Path(__file__).with_name("OldLog.java"), segment).split()[-1])
     # Kafka then rebuilds the indexes.
     (source.data(1) / ".kafka_cleanshutdown").unlink()
-    source.launch([1])
+    source.start()
     wanted = read(scene.old)
     expect("Kafka returns other records", len(wanted[TOPIC, 0]), count)
 

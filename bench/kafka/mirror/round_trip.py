@@ -14,7 +14,6 @@ from contextlib import contextmanager
 from typing import Any
 
 from cases import transact
-from cluster import Cluster
 from confluent_kafka import KafkaException, TopicCollection, TopicPartition
 from confluent_kafka.admin import (
     AclBindingFilter,
@@ -51,14 +50,8 @@ NEEDS = {
 }
 STEPS = {"promote": 5, "promote --cancel": 2, "failover --yes": 1, "back": 3, "back --finish": 4, "adopt": 1}
 FENCE_STEP = 3
-
-
-class Secured(Cluster):
-    """The native API enforces ACLs."""
-
-    def settings(self, node: str) -> dict[str, object]:
-        more = {"gateway.quic.login": '["scram-sha-256", "scram-sha-512"]', "gateway.groups.consumer-session-timeout": "15s"}
-        return {**super().settings(node), **(more if node.startswith("gateway") else {})}
+# The native API enforces ACLs.
+SECURED = {"gateway.quic.login": ["scram-sha-256", "scram-sha-512"], "gateway.groups.consumer-session-timeout": "15s"}
 
 
 def at_source(kind: str, user: str, operation: str, host: str = "*") -> list[Any]:
@@ -110,7 +103,7 @@ class Trip:
     def __init__(self, scene: Scene) -> None:
         self.scene, self.file, self.password = scene, scene.directory / "operator.toml", scene.directory / "password"
         self.connect = [*scene.connect, "--user", "operator", "--password-file", str(self.password)]
-        scene.connect += ["--cert", str(scene.cluster.tls / "admin.pem"), "--key", str(scene.cluster.tls / "admin.key")]
+        scene.connect += ["--cert", str(scene.cluster.ca.parent / "admin.pem"), "--key", str(scene.cluster.ca.parent / "admin.key")]
         self.old, self.new = Load(scene.old, "Kafka"), Load(scene.new, "Esker")
         self.kills, self.denials, self.numbers = 0, 0, itertools.count()
 

@@ -11,10 +11,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster import GATEWAYS, Cluster
+from cluster import AgeingCluster
+from harness.apache import LIGHT_JVM
 from harness.failure import PATIENCE, Failure, wait_for
 from side import Record, Side, output
-from source import LIGHT, Source
+from source import Source
 
 
 def expect(what: str, found: object, wanted: object) -> None:
@@ -30,13 +31,12 @@ def expect_records(what: str, found: dict[tuple[str, int], list[Any]], wanted: d
 
 
 class Scene:
-    def __init__(self, args: Namespace, directory: Path, source: Source, cluster: Cluster, origin: str = "") -> None:
+    def __init__(self, args: Namespace, directory: Path, source: Source, cluster: AgeingCluster, origin: str = "") -> None:
         """`origin` has the bootstrap servers of a cluster to mirror instead of `source`."""
         self.args, self.directory, self.source, self.cluster = args, directory, source, cluster
-        self.old, self.new = Side(origin or source.bootstrap), Side(",".join(cluster.address(gateway, "kafka") for gateway in GATEWAYS))
+        self.old, self.new = Side(origin or source.bootstrap_servers), Side(cluster.bootstrap_servers)
         self.leader_moves = 0
-        servers = ",".join(cluster.address(gateway, "quic") for gateway in GATEWAYS)
-        self.connect = ["--server", servers, "--ca", str(cluster.tls / "ca.pem")]
+        self.connect = ["--server", cluster.servers, "--ca", str(cluster.ca)]
         self.file = directory / "mirror.toml"
         self.processes: list[subprocess.Popen[bytes]] = []
 
@@ -47,7 +47,7 @@ class Scene:
         self.file.write_text(f'{keys}sync-interval = "300ms"\nsource-allows-everyone = true\n{more}')
 
     def esker(self, *arguments: str) -> str:
-        return self.cluster.command(*arguments, *self.connect)
+        return self.cluster.require(*arguments, *self.connect).out
 
     def mirror(self, command: str, *arguments: str) -> str:
         return self.esker("mirror", command, str(self.file), *arguments)
@@ -77,7 +77,7 @@ class Scene:
     def tool(self, side: Side, name: str, *arguments: str) -> str:
         """Runs one of Kafka's console tools."""
         main = f"org.apache.kafka.tools.{name}"
-        return output("java", *LIGHT, "-cp", f"{self.args.tools}/*", main, "--bootstrap-server", side.bootstrap, *arguments)
+        return output("java", *LIGHT_JVM, "-cp", f"{self.args.tools}/*", main, "--bootstrap-server", side.bootstrap, *arguments)
 
     @contextmanager
     def leaders_moving(self, topics: dict[str, int]) -> Iterator[None]:

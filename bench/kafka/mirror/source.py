@@ -1,28 +1,17 @@
 """The source: three Apache Kafka nodes with an authorizer and a second listener that requires SCRAM."""
 
-import socket
-import subprocess
+from collections.abc import Sequence
 from contextlib import closing
-from functools import partial
 from pathlib import Path
 from typing import Any
 
-from apache import NEVER_MS
-from harness.addresses import loopback_addresses
+from harness.apache import AUTHORIZER, NO_CLEANUP, ApacheKafka
 from harness.client import Client
 from harness.failure import wait_for
 from kafka.protocol.admin import AlterPartitionReassignmentsRequest, ElectLeadersRequest
 
 NODES = [1, 2, 3]
-# Saves CPU in all cases but the backfill.
-LIGHT = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-PROPERTIES = """\
-process.roles=broker,controller
-node.id={node}
-controller.quorum.voters={voters}
-listeners=PLAINTEXT://{broker},SCRAM://{scram},CONTROLLER://{controller}
-advertised.listeners=PLAINTEXT://{broker},SCRAM://{scram}
-controller.listener.names=CONTROLLER
+PROPERTIES = AUTHORIZER + """\
 # On a busy machine the defaults cause one controller election after the other.
 controller.quorum.fetch.timeout.ms=6000
 controller.quorum.election.timeout.ms=3000
@@ -36,11 +25,6 @@ listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security
     username="node" password="example" user_node="example";
 listener.name.scram.sasl.enabled.mechanisms=SCRAM-SHA-512
 listener.name.scram.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
-log.dirs={data}
-authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
-allow.everyone.if.no.acl.found=true
-auto.create.topics.enable=false
-default.replication.factor=3
 min.insync.replicas=1
 offsets.topic.num.partitions=2
 transaction.state.log.num.partitions=2
@@ -56,67 +40,22 @@ log.retention.check.interval.ms=1000
 """
 # For cases that change the whole cluster, and need no replication.
 ONE_NODE = """\
-default.replication.factor=1
-offsets.topic.replication.factor=1
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1
 share.coordinator.state.topic.num.partitions=1
-share.coordinator.state.topic.replication.factor=1
-share.coordinator.state.topic.min.isr=1
 broker.session.timeout.ms=60000
 """
 # The reference of the differential test, which holds the whole history. The last line is the default from Kafka 4.0 on.
-NEVER_CLEANS = f"""\
-log.cleaner.enable=false
-log.initial.task.delay.ms={NEVER_MS}
-log.retention.check.interval.ms={NEVER_MS}
-log.retention.ms=-1
-log.roll.ms={NEVER_MS}
+NEVER_CLEANS = NO_CLEANUP + """\
 share.coordinator.state.topic.num.partitions=2
 group.share.min.heartbeat.interval.ms=1000
 log.message.timestamp.after.max.ms=3600000
 """
 
 
-class Source:
-    def __init__(self, libs: Path, directory: Path, options: list[str], properties: str) -> None:
-        directory.mkdir()
-        self.directory, self.java = directory, ["java", "-Xmx1g", *options, "-cp", f"{libs}/*"]
-        self.version = next(libs.glob("kafka-clients-*.jar")).stem.removeprefix("kafka-clients-")
-        self.nodes = NODES[:1] if ONE_NODE in properties else NODES
-        addresses = iter(loopback_addresses(3 * len(NODES)))
-        self.addresses, self.scram, controllers = ({node: next(addresses) for node in self.nodes} for _ in range(3))
-        self.bootstrap = ",".join("{}:{}".format(*address) for address in self.addresses.values())
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        voters = ",".join(f"{node}@{host}:{port}" for node, (host, port) in controllers.items())
-        for node in self.nodes:
-            broker, scram, controller = ("{}:{}".format(*each[node]) for each in (self.addresses, self.scram, controllers))
-            text = PROPERTIES.format(node=node, voters=voters, broker=broker, scram=scram, controller=controller, data=self.data(node))
-            (directory / f"{node}.properties").write_text(text + properties.format(directory=directory))
-
-    def data(self, node: int) -> Path:
-        return self.directory / f"data-{node}"
-
-    def start(self) -> None:
-        for node in self.nodes:
-            arguments = ["format", "-t", "bWlycm9yLXNvdXJjZS0wMQ", "-c", str(self.directory / f"{node}.properties")]
-            subprocess.run([*self.java, "kafka.tools.StorageTool", *arguments], check=True, capture_output=True)
-        self.launch(self.nodes)
-
-    def launch(self, nodes: list[int]) -> None:
-        for node in nodes:
-            with (self.directory / f"{node}.log").open("ab") as log:
-                command = [*self.java, "kafka.Kafka", str(self.directory / f"{node}.properties")]
-                self.processes[node] = subprocess.Popen(command, stdout=log, stderr=log)
-        for node in nodes:
-            wait_for(f"Kafka node {node} does not start", partial(self.listens, node), bool)
-
-    def listens(self, node: int) -> bool:
-        if self.processes[node].poll() is not None:
-            raise RuntimeError(f"Kafka node {node} exited: {(self.directory / f'{node}.log').read_text()[-2000:]}")
-        # Both listeners: until a port is bound, `loopback_addresses` would give it to Esker too.
-        with socket.socket() as first, socket.socket() as second:
-            return first.connect_ex(self.addresses[node]) == 0 and second.connect_ex(self.scram[node]) == 0
+class Source(ApacheKafka):
+    def __init__(self, libs: Path, directory: Path, jvm: Sequence[str], properties: str) -> None:
+        super().__init__(libs, directory, PROPERTIES + properties.format(directory=directory), jvm=jvm,
+                         count=1 if ONE_NODE in properties else len(NODES), listeners=("PLAINTEXT", "SCRAM"))
+        self.scram = self.listeners["SCRAM"]
 
     def move_leader(self, topic: str, index: int) -> None:
         """Makes the next replica the preferred one, and waits until every broker knows it as the leader."""
@@ -137,9 +76,3 @@ class Source:
                 return {each.leader_id for each in described()}
 
             wait_for("Kafka does not move a leader", elect, lambda leaders: leaders == {replicas[0]})
-
-    def stop(self, nodes: list[int] = NODES) -> None:
-        """SIGKILL."""
-        for process in [self.processes.pop(node) for node in nodes if node in self.processes]:
-            process.kill()
-            process.wait()

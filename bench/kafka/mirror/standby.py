@@ -3,7 +3,7 @@
 from typing import Any
 
 from cases import compacted, transact
-from cluster import GATEWAYS, NODES, Cluster
+from cluster import AgeingCluster
 from confluent_kafka import TopicPartition
 from harness.failure import PATIENCE, wait_for
 from scene import Scene, expect
@@ -35,19 +35,18 @@ def follow(scene: Scene) -> None:
 def standby(scene: Scene) -> str:
     directory = scene.directory / "primary"
     directory.mkdir()
-    primary = Cluster(scene.cluster.esker, directory, {})
-    origin = ",".join(primary.address(gateway, "kafka") for gateway in GATEWAYS)
-    forward = Scene(scene.args, scene.directory, scene.source, scene.cluster, origin)
+    primary = AgeingCluster(scene.cluster.esker, directory, {})
+    forward = Scene(scene.args, scene.directory, scene.source, scene.cluster, primary.bootstrap_servers)
     reverse = Scene(scene.args, directory, scene.source, primary, scene.new.bootstrap)
     try:
-        primary.start()
+        primary.bootstrap()
         seen = fail_over_and_back(forward, reverse)
         primary.check_health()
         return seen
     finally:
         forward.stop()
         reverse.stop()
-        primary.stop()
+        primary.stop(primary.nodes)
 
 
 def fail_over_and_back(forward: Scene, reverse: Scene) -> str:
@@ -67,14 +66,14 @@ def fail_over_and_back(forward: Scene, reverse: Scene) -> str:
 
     forward.stop()
     first.write(TOPIC, ["never copied"])
-    reverse.cluster.stop()
+    reverse.cluster.stop(reverse.cluster.nodes)
     forward.esker("mirror", "failover", TOPIC, "--yes")
     expect("the standby has other records after the failover", latest(second), copied)
     second.write(TOPIC, ["after the failover"])
     expect("the standby continues at another offset", latest(second)[b"after the failover"][0], end)
     transact(second, TOPIC, 1, range(30, 37))
 
-    reverse.cluster.launch(NODES)
+    reverse.cluster.start(reverse.cluster.nodes)
     expect("adopt joins two histories", reverse.refusal("adopt", TOPIC).count("delete the topic"), 1)
     reverse.esker("topic", "delete", TOPIC, "--purge")
     follow(reverse)
