@@ -21,12 +21,12 @@ WORDS = 7
 
 
 def class_path(project: str, libraries: str) -> str:
-    """Downloads the jars of a project in bench/kafka, to where the client tests keep them."""
+    """Downloads the jars of a project in bench/kafka/clients, to where the client tests keep them."""
     clients = Path(os.environ["ESKER_KAFKA_CLIENTS"])
     with (clients / "drill.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (clients / libraries).is_dir():
-            pom = ROOT / "bench/kafka" / project / "pom.xml"
+            pom = ROOT / "bench/kafka/clients" / project / "pom.xml"
             download = ["mvn", "-B", "-q", "-f", str(pom), "dependency:copy-dependencies", f"-DoutputDirectory={clients / libraries}"]
             if (done := subprocess.run(download, capture_output=True, text=True)).returncode:
                 raise Failed(f"Maven cannot download the dependencies of {pom}: {done.stdout[-600:]}")
@@ -45,7 +45,7 @@ class Applications:
         self.drill, self.directory = drill, drill.directory / "applications"
         self.directory.mkdir()
         self.connect_jars, self.streams_jars = class_path("connect", "connect"), class_path("streams", "streams/libs")
-        source = str(ROOT / "bench/kafka/streams/WordCount.java")
+        source = str(ROOT / "bench/kafka/clients/streams/WordCount.java")
         compiled = drill.execute(["javac", "-cp", self.streams_jars, "-d", ".", source], self.directory, {})
         if compiled.returncode:
             raise Failed(f"javac: {compiled.stderr}")
