@@ -118,7 +118,7 @@ def main() -> None:
     for (scenario, is_admin), processes in by_broker.items():
         address = free_address("127.0.0.1")
         with (broker(options, address, bookies=3, auto_create=scenario == "default", acls=not is_admin),
-              ThreadPoolExecutor(1 if is_admin else options.jobs) as pool):
+              ThreadPoolExecutor(options.jobs) as pool):
             try:
                 for done in as_completed([pool.submit(run_tests, options, joined(address), tests) for tests in processes.values()]):
                     for title, found in done.result().items():
