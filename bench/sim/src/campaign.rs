@@ -1,12 +1,27 @@
 //! Many seeds on a few threads. Each seed is alone on its thread; the sum does not depend on how they were spread.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use esker_types::AllRules;
 
-use crate::plan::Plan;
+use crate::plan::{Plan, WITH_ROLLBACKS};
 use crate::run::{Report, run};
+use crate::show::number;
 use crate::sometimes::Sometimes;
+
+/// Seeds per kind of run. A larger offset would select a run of the next kind.
+const OFFSETS: u64 = WITH_ROLLBACKS;
+
+/// Splits `count` runs into fixed and fresh ones, as offsets from the first seed of a kind. The fixed ones start at
+/// `ESKER_SIM_FIRST`. If `ESKER_SIM_FRESH` is set, half of the runs derive from that number.
+pub fn offsets(count: u64) -> [Range<u64>; 2] {
+    let (first, fresh) = (number("ESKER_SIM_FIRST").unwrap_or(0), number("ESKER_SIM_FRESH"));
+    let fresh = fresh.map(|n| OFFSETS / 4 + n % (OFFSETS / 2)).map_or(0..0, |start| start..start + count / 2);
+    let fixed = first..first + count - (fresh.end - fresh.start);
+    assert!(fixed.end.max(fresh.end) <= OFFSETS, "ESKER_SIM_FIRST plus ESKER_SIM_SEEDS must not exceed {OFFSETS}");
+    [fixed, fresh]
+}
 
 /// What a campaign showed.
 #[derive(Debug, Default)]
@@ -53,9 +68,9 @@ impl Outcome {
     }
 }
 
-/// Runs `count` seeds from `first` on `threads` threads and stops early after a failure. Every hundredth seed runs
-/// twice: a difference is a failure, since then no seed names its run.
-pub fn campaign(first: u64, count: u64, threads: usize) -> Outcome {
+/// Runs `count` seeds from `first` on `ESKER_SIM_THREADS` threads (default 2) and stops early after a failure.
+/// Every hundredth seed runs twice: a difference is a failure, since then no seed names its run.
+pub fn campaign(first: u64, count: u64) -> Outcome {
     let next = AtomicU64::new(first);
     let stop = first + count;
     let work = || {
@@ -82,7 +97,7 @@ pub fn campaign(first: u64, count: u64, threads: usize) -> Outcome {
     };
     let mut total = Outcome::default();
     std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+        let workers: Vec<_> = (0..number("ESKER_SIM_THREADS").unwrap_or(2)).map(|_| scope.spawn(work)).collect();
         for worker in workers {
             total.merge(worker.join().expect("runs catch panics of the code under test"));
         }

@@ -79,6 +79,15 @@ impl Disk {
         Ok(())
     }
 
+    /// Gives a complete and synced temporary file its name.
+    pub fn link(&mut self, id: FileId, bytes: Vec<u8>) -> Result<(), DiskError> {
+        if self.capacity.is_some_and(|capacity| self.used() + bytes.len() > capacity) {
+            return Err(DiskError::Full);
+        }
+        self.files.insert(id, File { bytes, linked: false });
+        Ok(())
+    }
+
     pub fn used(&self) -> usize {
         self.files.values().map(|file| file.bytes.len()).sum()
     }

@@ -181,6 +181,10 @@ pub struct Plan {
     pub mirror: bool,
     /// After all else the log keeps little while it is written.
     pub steady: bool,
+    /// Bookies sort their closed journal files.
+    pub sorts: bool,
+    /// Events after healing for which clients may wait, if faults beyond the model excuse a stall.
+    pub stall_events: u64,
     /// None: bookies have no zone.
     pub zones: Option<ZonesPlan>,
 }
@@ -242,6 +246,8 @@ impl Plan {
             mirror: false,
             zones: None,
             steady: Rng::new(seed ^ 0x57ea_d1e5).chance(100),
+            sorts: Rng::new(seed ^ 0x5027_f11e).chance(400),
+            stall_events: 30_000,
         };
         // A seed with every fault on at once seldom gets deep into any: each takes a random subset.
         let density = rng.pick(&[60, 150, 300, 500]);
@@ -514,9 +520,12 @@ impl Plan {
         let Self { seed, acts, batches, partitions, producers, .. } = self;
         format!(
             "ESKER_SIM_SEED={seed} ESKER_SIM_FAULTS={} ESKER_SIM_ACTS={acts} ESKER_SIM_BATCHES={batches} \
-             ESKER_SIM_PARTITIONS={partitions} ESKER_SIM_PRODUCERS={producers} \
+             ESKER_SIM_PARTITIONS={partitions} ESKER_SIM_PRODUCERS={producers} ESKER_SIM_SORTS={} \
+             ESKER_SIM_STALL_EVENTS={} \
              cargo test --release -p esker-sim one_seed -- --nocapture",
-            self.faults.0
+            self.faults.0,
+            u8::from(self.sorts),
+            self.stall_events
         )
     }
 }

@@ -114,7 +114,7 @@ impl<R: Rules> World<R> {
         self.trace.note(now, &[plan.seed], || format!("{plan:?}"));
         self.set_up();
         self.until(|world| world.healed, Duration::from_secs(3_600));
-        let mut converged = self.until(Self::clients_are_done, CONVERGE)
+        let mut converged = self.await_clients()
             && self.lose_each_zone()
             && self.all_gets_decided()
             && self.recover_all()
@@ -147,6 +147,14 @@ impl<R: Rules> World<R> {
         }
         self.check_transactions();
         self.check_leaks();
+    }
+
+    /// An excused stall only repeats the same retries. Waiting it out would use up the events that the force-close needs.
+    fn await_clients(&mut self) -> bool {
+        let limit = self.trace.events().saturating_add(self.plan.stall_events);
+        let is_stalled =
+            |world: &Self| world.trace.events() > limit && (world.oracle.may_stall || world.oracle.excuses.any_loss());
+        self.until(|world| world.clients_are_done() || is_stalled(world), CONVERGE) && self.clients_are_done()
     }
 
     fn clients_are_done(&self) -> bool {

@@ -5,7 +5,8 @@ use crate::run::Report;
 
 /// The number that an environment variable holds.
 pub fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
+    let text = std::env::var(name).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")))
 }
 
 /// Runs the plan of `ESKER_SIM_SEED`, if there is one, and prints it line by line unless `ESKER_SIM_QUIET` is set.
@@ -22,6 +23,8 @@ pub fn show(run: fn(&Plan, bool) -> Report) {
     plan.batches = number("ESKER_SIM_BATCHES").unwrap_or(plan.batches);
     plan.partitions = number("ESKER_SIM_PARTITIONS").map_or(plan.partitions, |n| n as usize);
     plan.producers = number("ESKER_SIM_PRODUCERS").map_or(plan.producers, |n| n as usize);
+    plan.sorts = number("ESKER_SIM_SORTS").map_or(plan.sorts, |sorts| sorts != 0);
+    plan.stall_events = number("ESKER_SIM_STALL_EVENTS").unwrap_or(plan.stall_events);
     let report = run(&plan, std::env::var("ESKER_SIM_QUIET").is_err());
     println!("{} events, {} acks, trace {:#018x}", report.events, report.acks, report.trace_hash);
     if let Some(violation) = report.violation {

@@ -1,4 +1,4 @@
-//! Cases that a long run must have met. A generator that never makes a case proves nothing about it.
+//! Cases that the fixed seeds must have met. A generator that never makes a case proves nothing about it.
 
 macro_rules! cases {
     ($($(#[$doc:meta])* $name:ident),* $(,)?) => {
@@ -59,6 +59,13 @@ cases! {
     GcDeletedFile,
     GcRefused,
     GcCopiedForward,
+    FileSorted,
+    /// The source was damaged or freed, or the disk was full.
+    SortFailed,
+    /// The index changed during a sort, and the sorted file was discarded.
+    SortOutdated,
+    CrashWhileSorting,
+    CrashBeforeSourceFreed,
     /// An owner that was replaced goes on for a while, for the news reaches it last.
     OwnerHearsLate,
     ZombieFenced,

@@ -175,6 +175,10 @@ impl<R: Rules> World<R> {
 
     pub(super) fn on_file_started(&mut self, b: usize) {
         self.write_superblock(b, false);
+        let has_restarted = !self.bookies[b].boot_epochs.is_empty();
+        if has_restarted {
+            self.check_intact_disk(b);
+        }
         self.check_boot_epochs(b);
         self.tell_what_is_held(b);
         let instance = self.bookies[b].instance;

@@ -3,6 +3,7 @@
 
 mod boot;
 mod copies;
+mod sorting;
 mod upkeep;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -36,6 +37,7 @@ pub enum Journaled {
     Wrote { lsn: Lsn, write: u64 },
     FileReady { file: FileId },
     Idle,
+    SortStep,
 }
 
 /// Entries that a block makes durable, for the oracle.
@@ -68,6 +70,7 @@ pub struct Bookie<R: Rules> {
     /// Lengths of journal files that can be used again.
     pub spare: Vec<FileId>,
     making_file: bool,
+    sorts: VecDeque<sorting::SortStep>,
     /// The end of an idle span is being waited for.
     idling: bool,
     /// Something else than power cuts happened to the disk: a loss verdict at the next boot is no mistake.
@@ -96,6 +99,7 @@ impl<R: Rules> Bookie<R> {
             next_ticket: 0,
             spare: Vec::new(),
             making_file: false,
+            sorts: VecDeque::new(),
             idling: false,
             disturbed: false,
             boot_epochs: Vec::new(),
@@ -117,6 +121,7 @@ impl<R: Rules> World<R> {
         let how = how.unwrap_or_else(|| self.rng.pick(&[PowerCut::ProcessOnly, PowerCut::AllLost, PowerCut::Random]));
         self.trace.note(now, &[0xdeab, b as u64], || format!("bookie {b} crashes, {how:?}"));
         self.cases.hit(Case::BookieCrash);
+        self.abandon_sorts(b);
         let bookie = &mut self.bookies[b];
         if bookie.disk.unsynced() > 0 {
             self.cases.hit(Case::BookieCrashWhileWriting);
@@ -358,6 +363,7 @@ impl<R: Rules> World<R> {
                 }
             }
             Journaled::FileReady { file } => self.file_ready(b, file),
+            Journaled::SortStep => self.continue_sort(b),
             Journaled::Idle => {
                 self.bookies[b].idling = false;
                 self.with_state(b, BookieState::idle);

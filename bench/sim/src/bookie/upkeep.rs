@@ -25,6 +25,7 @@ impl<R: Rules> World<R> {
         self.drop_unneeded(b);
         self.leave_limbo(b);
         self.take_copies(b);
+        self.begin_sort(b);
         self.free_files(b);
         self.pump_bookie(b);
     }

@@ -25,7 +25,7 @@ const MUTANTS: &[(Rule, &[&str])] = &[
 #[test]
 fn a_mirror_has_the_records_and_outcomes_of_its_source() {
     let (first, count) = (number("ESKER_SIM_FIRST").unwrap_or(0), number("ESKER_SIM_SEEDS").unwrap_or(20));
-    let outcome = campaign(WITH_MIRROR + first, count, 2);
+    let outcome = campaign(WITH_MIRROR + first, count);
     println!("{} seeds, {} events, {} acks\n{}", outcome.seeds, outcome.events, outcome.acks, outcome.cases);
     if let Some((seed, text)) = outcome.failure {
         panic!("{text}\nrerun: {}", Plan::from_seed(seed).rerun_line());

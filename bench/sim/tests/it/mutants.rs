@@ -29,6 +29,7 @@ const MUTANTS: &[(Rule, &str)] = &[
     (Rule::OwnStartOnly, "a restarted process continues its segment"),
     (Rule::SnapshotFoldsPrefix, "snapshot from the live table"),
     (Rule::FencesSurviveGc, "fence table dropped by GC"),
+    (Rule::SortKeepsSource, "a sorted file's source freed too early"),
     (Rule::AckAfterFsync, "ack before fsync"),
     (Rule::LimboIsUnknown, "NO_SUCH_ENTRY in limbo"),
     (Rule::TornIsCut, "torn taken for corrupt"),
@@ -69,10 +70,19 @@ const MUTANTS: &[(Rule, &str)] = &[
 /// Rules of which only runs with transactions know.
 const OF_TRANSACTIONS: RangeInclusive<u32> = Rule::EndAfterDecision as u32..=Rule::LossEndsTransactions as u32;
 
+/// For mutants that few runs detect, the turn of a hunt to try first. An outdated entry only costs time.
+const KNOWN_TURNS: &[(Rule, u64)] = &[
+    (Rule::FenceBehindAdds, 1_067),
+    (Rule::LimboExcluded, 3_386),
+    (Rule::LimboIsUnknown, 1_986),
+    (Rule::EndAfterDecision, 3_086),
+    (Rule::EndNamesTransaction, 713),
+];
+
 /// How a hunt for a mutant ended.
 #[derive(Clone, Debug)]
 pub struct Kill {
-    /// Seeds run, the killing one included.
+    /// The turn that detected the mutant, plus one.
     pub seeds: u64,
     pub rule: &'static str,
     pub text: String,
@@ -81,7 +91,8 @@ pub struct Kill {
 /// Runs seeds until one shows a broken promise, at most `seeds` of them: with transactions or rewritten segments if the rule is about
 /// those, else of the log and with a bucket, in turn.
 fn hunt(rule: Rule, seeds: u64) -> Option<Kill> {
-    (0..seeds).find_map(|turn| {
+    let known = KNOWN_TURNS.iter().filter(|(of, _)| *of == rule).map(|(_, turn)| *turn);
+    known.chain(0..seeds).find_map(|turn| {
         let seed = match rule {
             Rule::RetentionSeesManifest => WITH_EXPIRY + turn,
             Rule::ZoneLimit | Rule::MisplacedRolls | Rule::SubstituteSpansZones | Rule::RepairSpreadsZones => {
@@ -92,7 +103,7 @@ fn hunt(rule: Rule, seeds: u64) -> Option<Kill> {
             rule if OF_TRANSACTIONS.contains(&(rule as u32)) => WITH_TRANSACTIONS + turn,
             _ => turn / 2 + turn % 2 * WITH_BUCKET,
         };
-        let plan = Plan::from_seed(seed);
+        let plan = Plan { sorts: rule == Rule::SortKeepsSource, ..Plan::from_seed(seed) };
         let violation = without(rule, || run::<OneBroken>(&plan, false)).violation?;
         // A cluster that stands still is a poor witness: a broken rule must break what was promised.
         if violation.rule == "live" {
@@ -116,7 +127,7 @@ fn chosen() -> Vec<(Rule, &'static str)> {
     MUTANTS.iter().copied().filter(|(rule, _)| is_chosen(*rule)).collect()
 }
 
-/// Shows one seed under a mutant, line by line: `ESKER_SIM_MUTANT=FenceDurable ESKER_SIM_SEED=7`.
+/// Shows one seed under a mutant, line by line: `ESKER_SIM_MUTANT=FenceDurable ESKER_SIM_SORTS=0 ESKER_SIM_SEED=7`.
 #[test]
 fn one_seed_of_a_mutant() {
     if let [(rule, _)] = chosen()[..] {
@@ -129,7 +140,8 @@ fn one_seed_of_a_mutant() {
 fn each_mutant_is_killed() {
     let chosen = chosen();
     if cfg!(debug_assertions) && chosen.len() > 1 {
-        return; // a dev build would take minutes for what the release build shows
+        println!("SKIP mutants: they take minutes without --release");
+        return;
     }
     let next = std::sync::atomic::AtomicUsize::new(0);
     let hunt = || {

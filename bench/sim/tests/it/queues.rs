@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use esker_sim::campaign::offsets;
 use esker_sim::queues::run;
+use esker_sim::show::number;
 use esker_types::testing::{OneBroken, without};
 use esker_types::{AllRules, Rule};
 
@@ -29,20 +31,18 @@ const MUTANTS: [(Rule, &[&str]); 18] = [
     (Rule::QueueLossRestarts, &["lost"]),
 ];
 
-fn variable(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
-
 #[test]
 fn many_runs_keep_every_guarantee() {
     let usual = if cfg!(debug_assertions) { 200 } else { 600 };
-    let seeds = variable("ESKER_SIM_SEEDS").unwrap_or(if variable("ESKER_LONG").is_some() { 20_000 } else { usual });
-    let first = variable("ESKER_SIM_FIRST").unwrap_or(0);
+    let seeds =
+        number("ESKER_SIM_SEEDS").unwrap_or(if std::env::var_os("ESKER_LONG").is_some() { 20_000 } else { usual });
     let (mut seen, mut failures) = (BTreeMap::new(), Vec::new());
-    for seed in first..first + seeds {
+    for seed in offsets(seeds).into_iter().flatten() {
         let report = run::<AllRules>(seed);
-        failures
-            .extend(report.violation.map(|violation| format!("seed {seed}: {}: {}", violation.rule, violation.text)));
+        if let Some(violation) = report.violation {
+            let rerun = format!("ESKER_SIM_FIRST={seed} ESKER_SIM_SEEDS=1 cargo test --release -p esker-sim many_runs");
+            failures.push(format!("seed {seed}: {}: {}\nrerun: {rerun}", violation.rule, violation.text));
+        }
         for (what, count) in report.seen {
             *seen.entry(what).or_insert(0) += count;
         }

@@ -3,6 +3,7 @@
 
 use esker_sim::plan::{Fault, Faults, Mode, Plan, Profile};
 use esker_sim::run::run;
+use esker_sim::sometimes::{Case, Sometimes};
 use esker_types::{AllRules, Quorum};
 
 /// A quiet plan on which each story puts its own trouble.
@@ -18,14 +19,20 @@ fn plan(seed: u64, quorum: (u8, u8), bookies: usize, faults: &[Fault]) -> Plan {
         batches: 13,
         in_flight: 4,
         faults: Faults::of(faults),
-        ..Plan::from_seed(seed)
+        ..as_found(seed)
     }
 }
 
-fn assert_clean(plan: &Plan) {
+/// Sorting and a shorter stall shift the random numbers, and would turn these scenarios into other ones.
+fn as_found(seed: u64) -> Plan {
+    Plan { sorts: false, stall_events: u64::MAX, ..Plan::from_seed(seed) }
+}
+
+fn assert_clean(plan: &Plan) -> Sometimes {
     let report = run::<AllRules>(plan, false);
     assert_eq!(report.violation, None, "{}", plan.rerun_line());
     assert!(report.acks > 0, "nothing was acked, so nothing was shown");
+    report.cases
 }
 
 /// With as many bookies as members, two suspects left too few for an ack quorum, and the owner asked for others for
@@ -68,11 +75,12 @@ fn rolls_under_overload_back_off() {
 /// its open segments at boot, so it acknowledged the entries of the deposed leader.
 #[test]
 fn a_rolled_back_disk_keeps_the_fence_of_a_closed_segment() {
-    assert_clean(&Plan::from_seed(8_589_944_665));
+    let cases = assert_clean(&as_found(8_589_944_665));
+    assert!(cases.count(Case::RolledBackImage) + cases.count(Case::CloneEvicted) > 0, "no disk was rolled back");
 }
 
 /// An operator force-closed a mirror's segment, and the checker took the range that was declared lost for a silent gap.
 #[test]
 fn a_range_declared_lost_is_no_gap_in_a_mirror() {
-    assert_clean(&Plan::from_seed(1_125_899_906_843_772));
+    assert!(assert_clean(&as_found(1_125_899_906_843_772)).count(Case::ForceClosed) > 0, "nothing was declared lost");
 }

@@ -1,6 +1,6 @@
 use std::time::Instant;
 
-use esker_sim::campaign::campaign;
+use esker_sim::campaign::{campaign, offsets};
 use esker_sim::plan::{
     Plan, WITH_BUCKET, WITH_EXPIRY, WITH_MACHINES, WITH_MIRROR, WITH_REWRITES, WITH_ROLLBACKS, WITH_TRANSACTIONS,
     WITH_ZONES,
@@ -11,9 +11,23 @@ use esker_sim::shrink::shrink;
 use esker_sim::sometimes::Sometimes;
 use esker_types::AllRules;
 
-/// Seeds of the log that a release build runs with `ESKER_LONG=1`, a tenth as many with a bucket, of machines and with
-/// segments that take the place of others, and a twentieth with transactions and with retention by time.
+/// Seeds of the log that a release build runs with `ESKER_LONG=1`.
 const SEEDS: u64 = 100_000;
+/// The fixed half of a default run must reach every case.
+const SEEDS_FOR_ALL_CASES: u64 = 5_000;
+
+/// Each kind of run, its first seed, and the number of seeds of the log per seed of this kind.
+const KINDS: [(&str, u64, u64); 9] = [
+    ("of the log", 0, 1),
+    ("with rolled-back disks", WITH_ROLLBACKS, 20),
+    ("with a bucket", WITH_BUCKET, 10),
+    ("with retention by time", WITH_EXPIRY, 20),
+    ("with a mirror", WITH_MIRROR, 20),
+    ("with zones", WITH_ZONES, 200),
+    ("of machines", WITH_MACHINES, 10),
+    ("with transactions", WITH_TRANSACTIONS, 20),
+    ("with rewritten segments", WITH_REWRITES, 10),
+];
 
 /// Many seeds, no broken promise, and every case that matters was met. By default a tenth of them, in a dev build a hundredth.
 #[test]
@@ -24,41 +38,36 @@ fn many_seeds() {
         None => 10,
     };
     let count = number("ESKER_SIM_SEEDS").unwrap_or(SEEDS / share);
-    let first = number("ESKER_SIM_FIRST").unwrap_or(0);
-    let mut cases = Sometimes::default();
-    for (what, first, count) in [
-        ("of the log", first, count),
-        ("with rolled-back disks", WITH_ROLLBACKS + first, count / 20),
-        ("with a bucket", WITH_BUCKET + first, count / 10),
-        ("with retention by time", WITH_EXPIRY + first, count / 20),
-        ("with a mirror", WITH_MIRROR + first, count / 20),
-        ("with zones", WITH_ZONES + first, count / 200),
-        ("of machines", WITH_MACHINES + first, count / 10),
-        ("with transactions", WITH_TRANSACTIONS + first, count / 20),
-        ("with segments that take the place of others", WITH_REWRITES + first, count / 10),
-    ] {
-        let start = Instant::now();
-        let outcome = campaign(first, count, 2);
-        let seconds = start.elapsed().as_secs_f64();
-        println!("{count} seeds {what} in {seconds:.1} s: {:.0} seeds/s", outcome.seeds as f64 / seconds);
-        println!(
-            "{} events, {} acks, {} seeds beyond the fault model, {} seeds run twice",
-            outcome.events, outcome.acks, outcome.beyond_model, outcome.repeated
-        );
-        if let Some((seed, text)) = outcome.failure {
-            panic!("{}", explain(seed, &text));
+    let (mut cases, mut failures) = (Sometimes::default(), Vec::new());
+    for (what, base, divisor) in KINDS {
+        for (range, is_fixed) in offsets(count / divisor).into_iter().zip([true, false]) {
+            if range.is_empty() {
+                continue;
+            }
+            let (first, count, start) = (base + range.start, range.end - range.start, Instant::now());
+            let outcome = campaign(first, count);
+            println!("{} seeds {what} from {first} in {:.1} s", outcome.seeds, start.elapsed().as_secs_f64());
+            println!(
+                "{} events, {} acks, {} seeds beyond the fault model, {} seeds run twice",
+                outcome.events, outcome.acks, outcome.beyond_model, outcome.repeated
+            );
+            if let Some((seed, text)) = outcome.failure {
+                failures.push(explain(seed, &text));
+                continue;
+            }
+            assert_eq!(outcome.seeds, count);
+            assert!(outcome.repeated >= count / 100, "1 % of the seeds run twice");
+            if is_fixed {
+                cases.merge(&outcome.cases);
+            }
         }
-        assert_eq!(outcome.seeds, count);
-        assert!(outcome.repeated >= count / 100, "1 % of the seeds run twice");
-        cases.merge(&outcome.cases);
     }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     println!("{cases}");
-    if count >= SEEDS {
-        let never = cases.never_met();
-        assert!(
-            never.is_empty(),
-            "the generator never made these cases, so the run proves nothing about them: {never:?}"
-        );
+    let (never, [fixed, _]) = (cases.never_met(), offsets(count));
+    if !never.is_empty() {
+        assert!(fixed.start > 0 || fixed.end < SEEDS_FOR_ALL_CASES, "no run reached these cases: {never:?}");
+        println!("SKIP cases that these seeds did not reach: {never:?}");
     }
 }
 
@@ -86,7 +95,7 @@ fn one_seed() {
 #[test]
 fn zones_are_lost_in_turn() {
     let (first, count) = (number("ESKER_SIM_FIRST").unwrap_or(0), number("ESKER_SIM_SEEDS").unwrap_or(20));
-    let outcome = campaign(WITH_ZONES + first, count, 2);
+    let outcome = campaign(WITH_ZONES + first, count);
     println!("{} seeds, {} events, {} acks", outcome.seeds, outcome.events, outcome.acks);
     if let Some((seed, text)) = outcome.failure {
         panic!("{}", explain(seed, &text));
