@@ -1,5 +1,5 @@
 use esker_cache_core::claim::Claim;
-use esker_metadata_core::read_only::READ_ONLY_VERSION;
+use esker_metadata_core::feature;
 use esker_metadata_core::rights::Operation;
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
@@ -58,7 +58,7 @@ pub async fn reclaim(caller: Caller<'_>, _: ReclaimBucket) -> Result<ReclaimedBu
     if bucket.store.is_read_only() {
         return Err(invalid("this cluster was restored with --read-only and cannot claim the bucket"));
     }
-    if cluster.view.read(|state| state.cluster().is_none_or(|record| record.version < READ_ONLY_VERSION)) {
+    if cluster.view.read(|state| !state.supports(feature::READ_ONLY)) {
         let message =
             "reclaiming the bucket needs a newer format: upgrade every node, then run `esker cluster finalize`";
         return Err(ErrorInfo::new(ErrorCode::NewerVersion, message));

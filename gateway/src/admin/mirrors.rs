@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use esker_gateway_core::groups::{Commit, CommitOffset, Identity, Request, Response, clamp_mirrored};
-use esker_metadata_core::deletion::DELETION_VERSION;
 use esker_metadata_core::mirror::{self, MirrorState};
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{Answer, PartitionQuery, PartitionRecord, Query, State, TopicDefaults, TopicRecord};
+use esker_metadata_core::{Answer, PartitionQuery, PartitionRecord, Query, State, TopicDefaults, TopicRecord, feature};
 use esker_types::error::ErrorInfo;
 use esker_types::{AllRules, ErrorCode, Offset, PartitionId, TopicId};
 use esker_wire::native::{self, Done, ListedMirrors, MirrorOffset, MirrorPartition, MirrorTopic, MirroredOffsets};
@@ -43,7 +42,7 @@ pub async fn create(
         return Err(ErrorInfo::new(ErrorCode::InvalidPartitions, "a mirror needs its source's number of partitions"));
     }
     options.charge(caller, partitions as usize).await?;
-    let archive = archive && version(caller.gateway) >= DELETION_VERSION;
+    let archive = archive && version(caller.gateway) >= feature::CHECKED_DELETION;
     let (revision, _) = caller.propose(mirror::CreateMirror { topic, source, archive }).await?;
     options.await_leaders(caller, &[id]).await;
     Ok(Created { id, partitions, revision })
@@ -76,7 +75,7 @@ pub async fn set(caller: Caller<'_>, request: native::SetMirror) -> Result<Done,
     let change = |change: native::MirrorChange| {
         let topic = resolve(&change)?;
         let (from, to) = (stored_state(change.from)?, stored_state(change.to)?);
-        let archive = change.archive.filter(|_| version(caller.gateway) >= DELETION_VERSION);
+        let archive = change.archive.filter(|_| version(caller.gateway) >= feature::CHECKED_DELETION);
         Ok(mirror::MirrorChange { topic, from, to, source: change.source.map(stored_source).transpose()?, archive })
     };
     let changes = request.changes.into_iter().map(change).collect::<Result<_, ErrorInfo>>()?;
@@ -85,8 +84,9 @@ pub async fn set(caller: Caller<'_>, request: native::SetMirror) -> Result<Done,
 }
 
 async fn note_timers(caller: Caller<'_>, topic: TopicId, timers: &[native::MirroredTimers]) -> Result<Done, ErrorInfo> {
-    if version(caller.gateway) < DELETION_VERSION {
-        let reason = format!("mirrored timers need cluster.version {DELETION_VERSION}: run `esker cluster finalize`");
+    if version(caller.gateway) < feature::CHECKED_DELETION {
+        let reason =
+            format!("mirrored timers need cluster.version {}: run `esker cluster finalize`", feature::CHECKED_DELETION);
         return Err(ErrorInfo::new(ErrorCode::NewerVersion, reason));
     }
     let partitions = timers.iter().map(|at| mirror::TimersDone {
@@ -285,10 +285,10 @@ fn version(gateway: &Gateway) -> u32 {
 /// Before the proposal, because a voter of an older release cannot decode the commands.
 fn check_version(gateway: &Gateway) -> Result<(), ErrorInfo> {
     let version = version(gateway);
-    if version >= mirror::MIRROR_VERSION {
+    if version >= feature::MIRRORS {
         return Ok(());
     }
-    let needed = mirror::MIRROR_VERSION;
+    let needed = feature::MIRRORS;
     let reason = format!(
         "mirror topics need cluster.version {needed}, and it is {version}: upgrade every node, then run `esker cluster finalize`"
     );

@@ -3,16 +3,13 @@
 use std::sync::Arc;
 
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::{AlterQuota, Command, QuotaFor, QuotaRecord, QuotaValue, Rate};
+use esker_metadata_core::{AlterQuota, Command, QuotaFor, QuotaRecord, QuotaValue, Rate, feature};
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
 use super::Caller;
 use crate::security::auth::Resource;
 use crate::security::quotas::KINDS;
-
-/// Below this `cluster.version` the state machine requires Alter on the cluster of a named caller, so the command names none.
-const ALTER_CONFIGS_VERSION: u32 = 8;
 
 pub struct QuotaChange {
     pub entity: QuotaFor,
@@ -39,7 +36,8 @@ pub async fn alter(
 ) -> Vec<Result<u64, ErrorInfo>> {
     let authorized = caller.demand(Operation::AlterConfigs, Resource::Cluster);
     let version = caller.gateway.cluster.view.read(|state| state.cluster().map_or(0, |cluster| cluster.version));
-    let by = caller.principal.asker().filter(|_| version >= ALTER_CONFIGS_VERSION);
+    // Before that version the state machine requires Alter of a named caller, so the command names none.
+    let by = caller.principal.asker().filter(|_| version >= feature::QUOTA_ALTER_CONFIGS);
     let command = |change: QuotaChange| -> Result<Command, ErrorInfo> {
         let values = change.rates.iter().map(|(key, rate)| value(key, *rate)).collect::<Result<_, _>>()?;
         Ok(AlterQuota { by: by.clone(), whom: change.entity, values, validate_only }.into())

@@ -7,9 +7,9 @@ use std::time::Duration;
 use esker_gateway_core::groups::{
     CommitOffset, ConsumerDescribed, Request, Response, ShareHeartbeat, ShareHeartbeated,
 };
-use esker_metadata_core::TopicRecord;
-use esker_metadata_core::queues::{QUEUES_VERSION, SubscriptionKind};
+use esker_metadata_core::queues::SubscriptionKind;
 use esker_metadata_core::rights::Operation;
+use esker_metadata_core::{TopicRecord, feature};
 use esker_types::error::ErrorInfo;
 use esker_types::{Epoch, ErrorCode, Offset};
 
@@ -34,7 +34,7 @@ pub struct Position {
 }
 
 pub fn is_enabled(gateway: &Gateway) -> bool {
-    gateway.cluster.view.read(|state| state.cluster().is_some_and(|cluster| cluster.version >= QUEUES_VERSION))
+    gateway.cluster.view.read(|state| state.supports(feature::QUEUES))
 }
 
 /// Also subscribes the group to the member's topics, so that they can be assigned.

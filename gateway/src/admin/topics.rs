@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use esker_metadata_core::rights::Operation;
-use esker_metadata_core::trash::{TrashTopic, UNDELETE_VERSION};
-use esker_metadata_core::{AddPartitions, Command, CreateTopic, DeleteTopic, Setting, TopicRecord};
+use esker_metadata_core::trash::TrashTopic;
+use esker_metadata_core::{AddPartitions, Command, CreateTopic, DeleteTopic, Setting, TopicRecord, feature};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, TopicId};
 use tokio::time::Instant;
@@ -131,7 +131,7 @@ pub async fn delete(
         });
     }
     let version = caller.gateway.cluster.view.read(|state| state.cluster().map_or(0, |cluster| cluster.version));
-    let command = |topic: Arc<TopicRecord>| match version >= UNDELETE_VERSION {
+    let command = |topic: Arc<TopicRecord>| match version >= feature::TOPIC_UNDELETE {
         true => Command::from(TrashTopic { topic: topic.id, principal: caller.principal.name.to_string() }),
         false => Command::from(DeleteTopic { topic: topic.id }),
     };

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use esker_gateway_core::queue::{Config, Settings, SubscriptionSpec, TimerSettings};
-use esker_metadata_core::deletion::DELETION_VERSION;
 use esker_metadata_core::mirror::{MirrorState, TimersDone};
 use esker_metadata_core::queues::{Forwarder, SubscriptionKind, SubscriptionRecord, TIMERS};
-use esker_metadata_core::{GroupRecord, State, TopicRecord};
+use esker_metadata_core::{GroupRecord, State, TopicRecord, feature};
 
 /// Shared by the topic's local partitions, and replaced when one of its rows changes.
 pub struct Plan {
@@ -71,7 +70,7 @@ impl Plan {
             topic: self.topic.name.as_str().into(),
             partition: index as i32,
             topic_id: self.topic.id.to_string().into(),
-            stores_blocked_records: self.cluster_version >= DELETION_VERSION,
+            stores_blocked_records: self.cluster_version >= feature::CHECKED_DELETION,
             as_of: self.as_of,
             subscriptions: self.subscriptions.iter().filter(|one| !is_timers(one)).map(spec).collect(),
             timers: self.subscriptions.iter().find(is_timers).map(|_| TimerSettings { done, ..self.timers() }),

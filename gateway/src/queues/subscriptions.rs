@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use esker_metadata_core::group_settings::queues::OffsetReset;
 use esker_metadata_core::queues::{
-    CreateSubscription, DeleteSubscription, PartitionStart, QUEUES_VERSION, ResetSubscription, SubscriptionKind,
-    SubscriptionRecord,
+    CreateSubscription, DeleteSubscription, PartitionStart, ResetSubscription, SubscriptionKind, SubscriptionRecord,
 };
-use esker_metadata_core::{State, TopicRecord};
+use esker_metadata_core::{State, TopicRecord, feature};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Offset, PartitionId, TopicId};
 
@@ -36,7 +35,7 @@ impl Queues {
             return if old.kind == kind { Ok(false) } else { Err(other_kind(&topic.name, &old)) };
         }
         // Checked here too, because older gateways cannot resolve a start.
-        self.look_up(|state| state.cluster().filter(|row| row.version >= QUEUES_VERSION).map(drop)).await.ok_or_else(
+        self.look_up(|state| state.cluster().filter(|row| row.version >= feature::QUEUES).map(drop)).await.ok_or_else(
             || {
                 let message =
                     "subscriptions need a newer format: upgrade every node, then run `esker cluster finalize`";

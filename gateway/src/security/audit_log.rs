@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use esker_metadata_core::rights::AUDIT_TOPIC;
-use esker_metadata_core::{Command, CreateTopic, Setting};
+use esker_metadata_core::{Command, CreateTopic, Setting, feature};
 use esker_types::error::ErrorInfo;
 use esker_types::moves::{NoteEvents, NotedEvents};
 use esker_types::{ErrorCode, PartitionId, Role, TopicId, opcode};
@@ -28,14 +28,12 @@ const KEPT: usize = 10_000;
 const BATCH: usize = 2_000;
 /// 30 days.
 const RETENTION_MS: &str = "2592000000";
-/// From this `cluster.version` on all gateways know the topic.
-const SINCE: u32 = 7;
 
 /// Writes what was noted, until cancelled.
 pub async fn run(audit: &Audit, cluster: &Cluster, path: &WritePath, cancel: CancellationToken) {
     let mut kept: Vec<Noted> = Vec::new();
     while cancel.run_until_cancelled(tokio::time::sleep(PAUSE)).await.is_some() {
-        if cluster.view.read(|state| state.cluster().is_none_or(|cluster| cluster.version < SINCE)) {
+        if cluster.view.read(|state| !state.supports(feature::AUDIT_LOG)) {
             continue;
         }
         kept.extend(audit.take(Instant::now()));

@@ -7,6 +7,7 @@ use esker_types::Quorum;
 
 use crate::command::Setting;
 use crate::deletion::RECORDS_UNDELETE_MS;
+use crate::feature;
 use crate::records::{BrokerRecord, CLUSTER_WIDE, KeptSetting, TopicDefaults, TopicSettings};
 use crate::reply::Reject;
 use crate::settings::{
@@ -53,7 +54,7 @@ const KEPT: [Kept; 10] = [
     Kept { name: "sasl.kerberos.min.time.before.relogin", default: 60_000, bounds: (0, i64::MAX) },
 ];
 
-/// True for settings that clusters of versions before [`KEPT_SINCE`](crate::settings::KEPT_SINCE) do not know.
+/// True for settings that clusters of versions before [`feature::KAFKA_CONFIGS`](feature::KAFKA_CONFIGS) do not know.
 pub(crate) fn is_since(name: &str) -> bool {
     name.ends_with(".replication.throttled.rate") || name == "replica.alter.log.dirs.io.max.bytes.per.second"
 }

@@ -9,7 +9,7 @@
 use esker_types::{BootId, Rule, Rules};
 
 use crate::command::Command;
-use crate::deletion::DELETION_VERSION;
+use crate::feature;
 use crate::records::ClusterRecord;
 use crate::state::State;
 
@@ -38,7 +38,7 @@ crate::messages! {
 impl ClusterRecord {
     /// Whether the commands of this module may be proposed.
     pub fn tracks_bucket(&self) -> bool {
-        self.version >= DELETION_VERSION
+        self.version >= feature::CHECKED_DELETION
     }
 
     pub fn leader(&self) -> Option<u64> {

@@ -20,9 +20,6 @@ pub use self::history::{Cause, DELETIONS_MAX, Deletion, Limits, Reason};
 pub use self::restored::subtract;
 use crate::records::PartitionRecord;
 
-/// From this `cluster.version` on, deletions are checked, recorded and reversible.
-pub const DELETION_VERSION: u32 = 11;
-
 impl PartitionRecord {
     /// The first offset that storage keeps. Clients see `log_start`, which is at least this.
     pub fn kept_from(&self) -> Offset {

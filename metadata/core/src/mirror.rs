@@ -14,8 +14,6 @@ use esker_types::{Epoch, Offset, PartitionId, TopicId, WallMs};
 use crate::command::CreateTopic;
 use crate::records::{PartitionRecord, TopicRecord};
 
-/// From this `cluster.version` on there are mirror topics, entries with flags, and mirrored group offsets.
-pub const MIRROR_VERSION: u32 = 10;
 /// Bytes of a source's cluster id.
 pub const SOURCE_CLUSTER_MAX: usize = 255;
 

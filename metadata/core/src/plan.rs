@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use esker_types::{GatewayId, PartitionId, SessionId};
 
-use crate::apply::NODES_VERSION;
 use crate::command::{Assign, Command, ExpireSession, ForgetNode};
+use crate::feature;
 use crate::records::{GatewayRecord, NodeRef, PartitionRecord};
 use crate::state::State;
 
@@ -121,7 +121,7 @@ pub fn rebalance(state: &State) -> Vec<Move> {
 /// Gateways that were stopped in order more than a day ago, while others went on. One that has settings of its own stays: it is
 /// expected back under its number.
 pub fn forget(state: &State) -> Vec<Command> {
-    let noted = state.cluster().is_some_and(|cluster| cluster.version >= NODES_VERSION);
+    let noted = state.supports(feature::FORGET_NODES);
     let others_live = state.gateways().any(|gateway| gateway.session.is_some());
     let since = state.wall().0.saturating_sub(FORGET_AFTER_MS);
     let stopped = |g: &&Arc<GatewayRecord>| g.draining && g.session.is_none() && (1..=since).contains(&g.silent.0);

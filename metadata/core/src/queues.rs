@@ -10,8 +10,6 @@ use esker_types::{Offset, PartitionId, TopicId, WallMs, first_id};
 use crate::records::{PartitionRecord, TopicRecord};
 use crate::state::State;
 
-/// From this `cluster.version` on there are subscriptions, timer topics and their configs.
-pub const QUEUES_VERSION: u32 = 10;
 /// The name of a state topic is this prefix and the id of its data topic.
 pub const STATE_TOPIC_PREFIX: &str = "__esker_queue_";
 /// The subscription that forwards the records of a timer topic.

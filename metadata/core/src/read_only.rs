@@ -15,12 +15,10 @@ use esker_types::{Offset, PartitionId, WallMs};
 
 use crate::change::Change;
 use crate::command::Command;
+use crate::feature;
 use crate::records::{ClusterRecord, LostRange, PartitionRecord, ReadOnly, RootPlace};
 use crate::restore::Bump;
 use crate::state::State;
-
-/// From this `cluster.version` on a cluster can be read-only, and can take its bucket back.
-pub const READ_ONLY_VERSION: u32 = 9;
 
 crate::messages! {
     /// The state of a partition in a newer backup of the source.
@@ -43,7 +41,7 @@ impl State {
     pub fn into_read_only(self, follows: Option<u8>) -> Self {
         let mark = |row| match row {
             Change::Cluster(cluster) => Change::Cluster(Arc::new(ClusterRecord {
-                version: cluster.version.max(READ_ONLY_VERSION),
+                version: cluster.version.max(feature::READ_ONLY),
                 read_only: Some(ReadOnly { follows }),
                 ..ClusterRecord::clone(&cluster)
             })),

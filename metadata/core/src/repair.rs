@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use esker_types::{BookieId, InstanceId, Member, Quorum, Rule, Rules, SegmentId, Zones, checksum};
 
-use crate::apply::NODES_VERSION;
 use crate::copies::counts_on_bookies;
+use crate::feature;
 use crate::records::{BookieRecord, BookieState, ClosedSegment, PartitionRecord};
 use crate::state::State;
 
@@ -224,7 +224,7 @@ impl State {
 
     /// None: no holder can be read now, or the cluster's version has no command for it.
     fn job(&self, segment: &Arc<ClosedSegment>, replaces: Option<Member>) -> Option<CopyJob> {
-        if replaces.is_none() && self.cluster()?.version < NODES_VERSION {
+        if replaces.is_none() && self.cluster()?.version < feature::FORGET_NODES {
             return None;
         }
         let source = |holder: &Member| {

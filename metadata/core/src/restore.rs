@@ -5,6 +5,7 @@ use esker_types::{Epoch, InstanceId, Offset, Rule, Rules, first_id};
 
 use crate::change::Change;
 use crate::command::{Command, Restore};
+use crate::feature;
 use crate::records::{BookieRecord, BookieState, ClusterRecord, GatewayRecord, LastClosed, LostRange, PartitionRecord};
 use crate::state::State;
 use crate::wire::Wire;
@@ -13,7 +14,6 @@ use crate::wire::Wire;
 const JUMP: Offset = 1 << 40;
 /// Encoded rows of one command. Several fit into one raft entry.
 const PIECE_BYTES: usize = 512 << 10;
-const DISCARD_VERSION: u32 = 12;
 
 /// Raises what a backup says above all that may have happened since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,5 +145,5 @@ pub fn restore_commands(state: &State) -> Vec<Command> {
 pub fn discard_command(state: &State) -> Option<Command> {
     let empty = State::default().rows_hash();
     let command = Restore { rows: Vec::new(), before: empty, after: empty, discard: true };
-    (state.cluster()?.version >= DISCARD_VERSION).then(|| command.into())
+    (state.cluster()?.version >= feature::DISCARD_RESTORE).then(|| command.into())
 }

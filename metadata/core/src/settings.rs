@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use esker_types::{ErrorCode, Quorum};
 
 use crate::command::Setting;
+use crate::feature;
 use crate::records::{CleanupPolicy, CompressionType, TimestampType, TopicDefaults, TopicSettings};
 use crate::reply::Reject;
 use crate::wire::Chosen;
@@ -27,12 +28,10 @@ pub const MAX_MESSAGE_BYTES_DEFAULT: u32 = 1_048_588;
 /// As much as consumers of Kafka take in one answer (`fetch.max.bytes`). What is larger would keep a bookie's disk from all others
 /// for so long that writers take the bookie for dead.
 pub const MAX_MESSAGE_BYTES_MAX: u32 = 50 << 20;
-/// Nodes of versions before [`KEPT_SINCE`] take no more.
+/// Nodes of versions before [`feature::KAFKA_CONFIGS`] take no more.
 pub(crate) const MAX_MESSAGE_BYTES_ONCE: u32 = (8 << 20) - 4096;
 /// Clocks of clients may be ahead by this much, milliseconds; later records are refused, because log time follows them.
 pub const TIMESTAMP_AFTER_MAX_MS: i64 = 3_600_000;
-/// From this `cluster.version` on there are the settings of [`is_since`], and larger batches.
-pub(crate) const KEPT_SINCE: u32 = 3;
 /// Bookies keep a segment ten minutes after it is safe in the bucket.
 pub const LOCAL_RETENTION_MS_DEFAULT: i64 = 600_000;
 /// Least and largest values, also of what brokers have for all topics. Milliseconds or bytes, -1 = no bound.
@@ -241,7 +240,7 @@ fn set(new: &mut TopicSettings, asked: &mut Asked, change: &Setting, cluster: Qu
     Ok(())
 }
 
-/// True for settings that clusters of versions before [`KEPT_SINCE`] do not know.
+/// True for settings that clusters of versions before [`feature::KAFKA_CONFIGS`] do not know.
 pub(crate) fn is_since(name: &str) -> bool {
     name == TIMESTAMP_AFTER || kept::find(name).is_some()
 }

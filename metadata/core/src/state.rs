@@ -97,6 +97,11 @@ impl State {
         self.cluster.as_ref()
     }
 
+    /// Whether `cluster.version` enables a [feature](crate::feature).
+    pub fn supports(&self, feature: u32) -> bool {
+        self.cluster().is_some_and(|cluster| cluster.version >= feature)
+    }
+
     /// Also a deleted topic in its grace period. For requests of clients use [`State::live_topic`].
     pub fn topic(&self, id: TopicId) -> Option<&Arc<TopicRecord>> {
         self.topics.get(&id)

@@ -7,12 +7,11 @@ use esker_types::ids::ID_INCARNATION_SHIFT;
 use esker_types::{InstanceId, PartitionId, Rule, Rules, TopicId, WallMs, first_id};
 
 use crate::deletion::PURGED_ROWS_KEPT;
+use crate::feature;
 use crate::records::{CLUSTER_WIDE, TopicRecord, Trashed};
 use crate::settings::{EffectiveSettings, SettingValue, Source, Synonym};
 use crate::state::State;
 
-/// From this `cluster.version` on topics can be undeleted and protected from deletion.
-pub const UNDELETE_VERSION: u32 = 9;
 /// The cluster-wide broker config that sets the grace period.
 pub const UNDELETE_MS: &str = "esker.topic.undelete.ms";
 /// The topic config that protects a topic from deletion.
@@ -143,9 +142,7 @@ impl State {
     pub fn effective_under<R: Rules>(&self, topic: &TopicRecord) -> EffectiveSettings {
         let mut settings = topic.settings.effective(self.topic_defaults(topic));
         // The source can keep records beyond its limits: in a large segment, or for a subscription or a timer.
-        if topic.follows_log_start()
-            && self.cluster().is_some_and(|cluster| cluster.version >= crate::deletion::DELETION_VERSION)
-            && R::holds(Rule::MirrorHasNoRetention)
+        if topic.follows_log_start() && self.supports(feature::CHECKED_DELETION) && R::holds(Rule::MirrorHasNoRetention)
         {
             (settings.retention_ms, settings.retention_bytes) = (-1, -1);
         }

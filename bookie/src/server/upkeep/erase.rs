@@ -9,10 +9,11 @@ use std::time::{Duration, SystemTime};
 
 use esker_bookie_core::bookie::FileUse;
 use esker_bookie_core::journal::FileId;
+use esker_metadata_core::feature;
 use esker_threads::patiently;
 
 use super::pace::Pace;
-use super::sort::{REPLACED_MAX, SORTED_FILES_VERSION};
+use super::sort::REPLACED_MAX;
 use super::{Stopping, Upkeep};
 use crate::disk::JournalFiles;
 
@@ -52,7 +53,7 @@ impl Upkeep {
         let (pause, mut last) = (interval / PAUSES, self.stamp(None).await);
         // A stamp in the future proves nothing.
         while self.sleep(interval.saturating_sub(last.elapsed().unwrap_or(interval)).max(pause)).await.is_ok() {
-            if self.cancel.run_until_cancelled(self.cluster_version()).await.flatten() < Some(SORTED_FILES_VERSION) {
+            if self.cancel.run_until_cancelled(self.cluster_version()).await.flatten() < Some(feature::SORTED_FILES) {
                 continue;
             }
             let began = SystemTime::now();

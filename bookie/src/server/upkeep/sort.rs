@@ -8,7 +8,7 @@ use std::time::Instant;
 use esker_bookie_core::journal::block::BlockWrite;
 use esker_bookie_core::journal::sort::{Sort, Sorted};
 use esker_bookie_core::journal::{FileId, Lsn};
-use esker_metadata_core::{Answer, ClusterQuery, Query};
+use esker_metadata_core::{Answer, ClusterQuery, Query, feature};
 use esker_threads::patiently;
 
 use super::Upkeep;
@@ -16,8 +16,6 @@ use super::pace::Paced;
 use crate::disk::{AlignedBuf, DiskFile, OpenMode, dir};
 use crate::random;
 
-/// Older releases do not open a journal with sorted files.
-pub(super) const SORTED_FILES_VERSION: u32 = 10;
 /// Sources that may wait for the next journal file to begin. With more to sort, the current file is ended early.
 pub(super) const REPLACED_MAX: usize = 4;
 
@@ -35,7 +33,7 @@ impl Upkeep {
                 continue;
             }
             let Some(file) = self.journal.look(|state| state.next_to_sort(window_bytes, &skipped)) else { continue };
-            if self.cancel.run_until_cancelled(self.cluster_version()).await.flatten() < Some(SORTED_FILES_VERSION) {
+            if self.cancel.run_until_cancelled(self.cluster_version()).await.flatten() < Some(feature::SORTED_FILES) {
                 continue;
             }
             if self.journal.look(|state| state.replaced_files()) >= REPLACED_MAX {

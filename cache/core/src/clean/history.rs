@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use esker_metadata_core::settings::Compaction;
-use esker_metadata_core::{COMPACT_NEWEST_VERSION, ClosedSegment, PASSES_MAX, PartitionInfo, PartitionRecord};
+use esker_metadata_core::{ClosedSegment, PASSES_MAX, PartitionInfo, PartitionRecord, feature};
 use esker_types::{Offset, Rule, Rules, WallMs};
 
 use super::pass::Expiry;
@@ -101,7 +101,7 @@ impl History {
         // An anchor at the end is rewritten only to meet the deadline, for it is usually followed by another segment soon.
         let mut anchor_due = None;
         while let Some(last) = segments.last().map(Segment::summary).filter(|last| anchors.contains(&last.n)) {
-            if last.n != newest || version >= COMPACT_NEWEST_VERSION {
+            if last.n != newest || version >= feature::COMPACT_NEWEST {
                 let due = later(last.oldest(), wants.max_lag_ms);
                 if due <= now {
                     break;
@@ -162,7 +162,7 @@ impl History {
             keep_from: self.newest_from,
             retention_ms: wants.tombstones_ms,
             now,
-            sets_horizons: self.version >= COMPACT_NEWEST_VERSION,
+            sets_horizons: self.version >= feature::COMPACT_NEWEST,
         };
         Ok(Due { from, to, expiry })
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use esker_metadata_core::rights::AUDIT_TOPIC;
-use esker_metadata_core::{RECOVERY_POINT_VERSION, State, TopicRecord};
+use esker_metadata_core::{State, TopicRecord, feature};
 use esker_types::{Epoch, PartitionId};
 use esker_wire::native::{GROUP_TOPIC, TRANSACTION_TOPIC};
 
@@ -48,6 +48,6 @@ impl Leaders {
 /// Whether the topic's closed segments go to the bucket. Coordinator logs do not: they are short, and each new leader reads
 /// them whole.
 pub fn is_offloaded(state: &State, topic: &TopicRecord) -> bool {
-    let has_points = state.cluster().is_some_and(|cluster| cluster.version >= RECOVERY_POINT_VERSION);
+    let has_points = state.supports(feature::RECOVERY_POINTS);
     state.effective(topic).offload && (!topic.internal || (has_points && topic.name == AUDIT_TOPIC))
 }

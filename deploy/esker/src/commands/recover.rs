@@ -11,8 +11,7 @@ use esker_cache::store::StoreMetrics;
 use esker_cache::{Class, Kind, Store, StoreConfig, config};
 use esker_cache_core::backup::BackupName;
 use esker_cache_core::claim::Claim;
-use esker_metadata_core::read_only::READ_ONLY_VERSION;
-use esker_metadata_core::{LostRange, State};
+use esker_metadata_core::{LostRange, State, feature};
 use esker_types::{ClusterId, Interval, Quorum};
 use serde_json::json;
 
@@ -140,7 +139,7 @@ async fn refuse_if_running(args: &Recover, store: &Store, base: &Base) -> Result
              or a replay add --read-only; to replace the cluster, stop it first"
         );
     }
-    if base.cluster.version < READ_ONLY_VERSION {
+    if base.cluster.version < feature::READ_ONLY {
         eprintln!("warning: the original cluster may run a release that does not reply; make sure that it is stopped");
     }
     Ok(())

@@ -1,8 +1,8 @@
 //! From the subject of a certificate to the name of a user, as Kafka does it: rules that were made for it hold here.
 
 use esker_metadata_client::View;
-use esker_metadata_core::State;
 use esker_metadata_core::rights::USER;
+use esker_metadata_core::{State, feature};
 use tokio::time::Instant;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -11,8 +11,6 @@ use super::rule::Rule;
 use super::subject::rfc2253;
 use crate::telemetry::log_limit::LogLimit;
 
-/// From this `cluster.version` on principals equal Kafka's.
-const KAFKA_NAMES_VERSION: u32 = 8;
 /// Distinct renamed principals that are logged per minute.
 const WARNINGS_MAX: usize = 1_000;
 
@@ -66,7 +64,7 @@ impl Names {
     /// Chooses between two different principals of one certificate.
     fn renamed(&self, state: &State, former: String, name: Option<String>) -> Result<Option<String>, String> {
         let (warns, new) = (self.warnings.admits(&former, Instant::now()), name.as_deref().unwrap_or_default());
-        if state.cluster().is_none_or(|cluster| cluster.version < KAFKA_NAMES_VERSION) {
+        if !state.supports(feature::KAFKA_PRINCIPALS) {
             if warns {
                 tracing::warn!(
                     old = %former.escape_debug(),

@@ -8,7 +8,7 @@ use esker_metadata_client::View;
 use esker_metadata_core::group_settings::queues::{SHARE_HEARTBEAT_INTERVAL, SHARE_SESSION_TIMEOUT};
 use esker_metadata_core::queues::SubscriptionKind;
 use esker_metadata_core::rights::{Caller, Operation, ResourceKind};
-use esker_metadata_core::{Answer, GroupSettings, PartitionQuery, Query, State, TopicRecord};
+use esker_metadata_core::{Answer, GroupSettings, PartitionQuery, Query, State, TopicRecord, feature};
 use esker_types::{PartitionId, TopicId};
 use esker_wire::native::GROUP_TOPIC;
 
@@ -19,9 +19,6 @@ use crate::gateway::Gateway;
 pub const TOPIC: InternalTopic =
     InternalTopic { name: GROUP_TOPIC, what: "consumer groups", batch_bytes_max: (8 << 20) - 4096 };
 
-/// From this `cluster.version` on every gateway reads groups whose members speak both protocols.
-const MIXED_GROUPS_VERSION: u32 = 3;
-const ASSIGNMENT_EPOCHS_VERSION: u32 = 12;
 /// How long an answer waits for metadata, which may have no leader at the moment.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
@@ -122,11 +119,11 @@ impl Topics for ViewTopics {
     }
 
     fn stores_assignment_epochs(&self) -> bool {
-        self.0.read(|state| state.cluster().is_some_and(|cluster| cluster.version >= ASSIGNMENT_EPOCHS_VERSION))
+        self.0.read(|state| state.supports(feature::ASSIGNMENT_EPOCHS))
     }
 
     fn protocols_mix(&self) -> bool {
-        self.0.read(|state| state.cluster().is_some_and(|cluster| cluster.version >= MIXED_GROUPS_VERSION))
+        self.0.read(|state| state.supports(feature::MIXED_GROUPS))
     }
 
     fn share_times(&self, group: &str) -> Times {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use esker_gateway_core::transactions::{Listed, Request, Response};
+use esker_metadata_core::feature;
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, GatewayId, PartitionId};
 use esker_wire::native::TRANSACTION_TOPIC;
@@ -26,9 +27,6 @@ use crate::coordinators::host::{HostLimits, HostMetrics, Hosts};
 use crate::coordinators::internal_topic::InternalTopic;
 use crate::gateway::Gateway;
 use crate::write::asks::Asked;
-
-/// From this `cluster.version` on every program reads logs with transactions in them.
-pub const SINCE: u32 = 4;
 
 const TOPIC: InternalTopic =
     InternalTopic { name: TRANSACTION_TOPIC, what: "transactions", batch_bytes_max: (8 << 20) - 4096 };
@@ -82,7 +80,7 @@ impl Transactions {
 
     /// Whether the cluster has agreed to have transactions.
     pub fn are_served(gateway: &Gateway) -> bool {
-        gateway.cluster.view.read(|state| state.cluster().is_some_and(|cluster| cluster.version >= SINCE))
+        gateway.cluster.view.read(|state| state.supports(feature::TRANSACTIONS))
     }
 
     pub fn are_on(&self) -> bool {

@@ -4,9 +4,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use esker_gateway_core::queue::retention_limit;
-use esker_metadata_core::State;
-use esker_metadata_core::deletion::DELETION_VERSION;
 use esker_metadata_core::queues::SubscriptionKind;
+use esker_metadata_core::{State, feature};
 use esker_types::{AllRules, Offset, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -44,7 +43,7 @@ impl QueueSlot {
 
     /// Retention deletes only below this offset, and nothing before the subscriptions that can hold it back are loaded (S14).
     pub fn retention_floor(&self, state: &State, topic: TopicId) -> Offset {
-        let is_final = state.cluster().is_some_and(|cluster| cluster.version >= DELETION_VERSION);
+        let is_final = state.supports(feature::CHECKED_DELETION);
         let is_held = state.subscriptions(topic).iter().any(|subscription| match subscription.kind {
             SubscriptionKind::Native => true,
             SubscriptionKind::Share => false,

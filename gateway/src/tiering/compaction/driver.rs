@@ -7,8 +7,8 @@ use bytes::Bytes;
 use esker_cache_core::clean::{History, Job, Kept, Rewriter, Run, Segment};
 use esker_cache_core::manifest::Cleaned;
 use esker_gateway_core::partition::{self, FinalSnapshot};
-use esker_metadata_core::PartitionRecord;
-use esker_metadata_core::deletion::{BeginCompaction, DELETION_VERSION};
+use esker_metadata_core::deletion::BeginCompaction;
+use esker_metadata_core::{PartitionRecord, feature};
 use esker_net::Network;
 use esker_types::{AllRules, Entry, EntryKind, Offset, PartitionId};
 use esker_wire::batch::{Batch, Left, split};
@@ -23,8 +23,6 @@ use crate::gateway::Gateway;
 const CHECK_MS: i64 = 60_000;
 /// Shortest such time.
 const CHECK_MS_MIN: i64 = 1_000;
-/// From this `cluster.version` on segments on bookies are compacted.
-const ROWS_SINCE: u32 = 6;
 
 /// One for each gateway.
 pub struct Compactor {
@@ -79,7 +77,7 @@ impl Compactor {
     /// How far segments on bookies can be compacted: up to the last stable offset. None: not now.
     pub fn rows_upto(&self, id: PartitionId) -> Option<Offset> {
         let news = self.gateway.storage.handles.get(id)?.news();
-        (news.is_ready() && self.cluster_version() >= ROWS_SINCE).then_some(news.decided)
+        (news.is_ready() && self.cluster_version() >= feature::BOOKIE_COMPACTION).then_some(news.decided)
     }
 
     /// The time between two checks of segments on bookies. Nothing signals the end of a transaction that holds them back.
@@ -99,7 +97,7 @@ impl Compactor {
             cleaner.lock().left(&run, kept);
             return Ok(Outcome::Continue);
         }
-        if self.cluster_version() >= DELETION_VERSION {
+        if self.cluster_version() >= feature::CHECKED_DELETION {
             let begin = BeginCompaction { partition: record.id, epoch: record.epoch, to: run.last().end_offset };
             self.propose(vec![begin.into()]).await?;
         }

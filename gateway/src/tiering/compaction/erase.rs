@@ -6,8 +6,7 @@ use std::time::Duration;
 use esker_cache_core::clean::{Cleaner, Kept, Pass, Run, Segment};
 use esker_cache_core::erase::{erased_below, row_to_cut};
 use esker_cache_core::point::is_offloaded;
-use esker_metadata_core::deletion::DELETION_VERSION;
-use esker_metadata_core::{PartitionInfo, PartitionRecord};
+use esker_metadata_core::{PartitionInfo, PartitionRecord, feature};
 use esker_types::{AllRules, EntryKind, Offset, PartitionId, SessionId};
 use esker_wire::batch::{Left, split};
 use parking_lot::Mutex;
@@ -64,7 +63,7 @@ impl Compactor {
         }
         loop {
             tokio::time::sleep(interval / PAUSES).await;
-            while self.cluster_version() >= DELETION_VERSION && cluster.session().is_some() {
+            while self.cluster_version() >= feature::CHECKED_DELETION && cluster.session().is_some() {
                 let into_interval = cluster.ages.now().metadata.0.unsigned_abs() % interval_ms;
                 let next = tokio::time::sleep(Duration::from_millis(interval_ms - into_interval));
                 let led = self.led_partitions();

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use esker_bookie_client::placement::{self, Health};
 use esker_bookie_core::owner::{Draft, SegmentSpec};
 use esker_cache_core::clean::{Rewriter, Run, Segment};
-use esker_metadata_core::{COMPACT_NEWEST_VERSION, Command, PartitionRecord, PutIntent, Replaced, Rewrite};
+use esker_metadata_core::{Command, PartitionRecord, PutIntent, Replaced, Rewrite, feature};
 use esker_types::{AllRules, Entry, EntryKind, Member, Quorum, SegmentId};
 use esker_wire::batch::BatchHeader;
 
@@ -85,7 +85,7 @@ impl Compactor {
         let wanted = wanted.ok_or_else(|| Error::other("the topic was deleted"))?;
         // Metadata of earlier versions requires the old ack quorum even if the topic's has been lowered.
         let old = run.segments.last().and_then(Segment::row).map(|row| row.quorum);
-        let required = old.filter(|old| old.ack > wanted.ack && self.cluster_version() < COMPACT_NEWEST_VERSION);
+        let required = old.filter(|old| old.ack > wanted.ack && self.cluster_version() < feature::COMPACT_NEWEST);
         let picked = placement::pick::<AllRules>(&candidates, &zones, required.unwrap_or(wanted), &[], record.id.0)
             .map_err(Error::other)?;
         Ok((picked.members, picked.quorum))

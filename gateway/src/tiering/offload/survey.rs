@@ -5,18 +5,15 @@ use std::sync::Arc;
 use esker_cache_core::point::is_offloaded;
 use esker_cache_core::steps::Policy;
 use esker_metadata_core::settings::Compaction;
-use esker_metadata_core::{PartitionInfo, PartitionRecord, State};
+use esker_metadata_core::{PartitionInfo, PartitionRecord, State, feature};
 use esker_types::{Interval, Offset, PartitionId, SessionId};
 
 use super::ObjectsConfig;
 use super::meter::LARGE_SEGMENT;
 use crate::telemetry::metrics::Metrics;
 
-/// From this `cluster.version` on manifests tell of compaction.
-const COMPACTED_SINCE: u32 = 4;
-
 fn cluster_compacts(state: &State) -> bool {
-    state.cluster().is_some_and(|cluster| cluster.version >= COMPACTED_SINCE)
+    state.supports(feature::BUCKET_COMPACTION)
 }
 
 fn is_ours(record: &PartitionRecord, session: SessionId) -> bool {

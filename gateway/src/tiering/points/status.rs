@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use esker_cache_core::point::PointName;
-use esker_metadata_core::RECOVERY_POINT_VERSION;
+use esker_metadata_core::feature;
 use esker_types::error::ErrorInfo;
 use esker_types::points::{FlushTicket, PointRequest, PointStatus};
 use esker_types::{ErrorCode, Role, SessionId, opcode};
@@ -27,7 +27,7 @@ pub async fn request(gateway: &Gateway, request: PointRequest, may_forward: bool
     let (version, is_read_only, taker, max_age_ms) = cluster.view.read(|state| {
         (state.cluster().map_or(0, |cluster| cluster.version), state.is_read_only(), taker(state), max_age_ms(state))
     });
-    if version < RECOVERY_POINT_VERSION {
+    if version < feature::RECOVERY_POINTS {
         let message = "recovery points need a newer format: upgrade every node, then run `esker cluster finalize`";
         return refuse(ErrorCode::NewerVersion, message);
     }

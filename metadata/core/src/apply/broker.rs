@@ -2,18 +2,18 @@ use std::sync::Arc;
 
 use esker_types::ErrorCode;
 
-use super::{BROKER_SETTINGS_VERSION, Tx};
-use crate::broker_settings;
+use super::Tx;
 use crate::change::{BrokerKey, Change};
 use crate::command::AlterBroker;
 use crate::deletion::Limits;
 use crate::records::{BrokerRecord, CLUSTER_WIDE, ClusterRecord, TopicSettings};
 use crate::reply::{CommandResult, Reject, Reply};
+use crate::{broker_settings, feature};
 
 impl Tx<'_> {
     /// There are as many rows as gateways at most, and one; a row of which nothing is left goes.
     pub(super) fn alter_broker(&mut self, c: &AlterBroker) -> CommandResult {
-        self.since(BROKER_SETTINGS_VERSION, "settings of brokers need")?;
+        self.since(feature::BROKER_CONFIGS, "settings of brokers need")?;
         if c.gateway != CLUSTER_WIDE && self.state.gateway(c.gateway).is_none() {
             return Err(Reject::new(ErrorCode::UnknownNode, format!("there is no gateway {}", c.gateway)));
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Tx;
 use crate::bucket::{BeginTenure, LINEAGE_MAX, NoteBucketAhead, StoreClaim};
-use crate::deletion::DELETION_VERSION;
+use crate::feature;
 use crate::records::{ClusterRecord, Tenure};
 use crate::reply::{CommandResult, Reply};
 
@@ -31,7 +31,7 @@ impl Tx<'_> {
     }
 
     fn track_bucket(&mut self, change: impl FnOnce(&mut ClusterRecord)) -> CommandResult {
-        self.since(DELETION_VERSION, "tracking the bucket needs")?;
+        self.since(feature::CHECKED_DELETION, "tracking the bucket needs")?;
         let mut cluster = ClusterRecord::clone(&self.cluster());
         change(&mut cluster);
         if cluster != *self.cluster() {

@@ -9,13 +9,12 @@ use super::Tx;
 use crate::change::{Change, IntentKey, SegmentKey};
 use crate::command::{Close, DataLoss, ForceClose};
 use crate::copies::is_lost;
+use crate::feature;
 use crate::records::{ClosedSegment, DROPPED_MAX, LastClosed, LostRange, OpenSegment, PartitionRecord};
 use crate::reply::{CommandResult, LostReply, Reject, Reply};
 
 /// A force-close goes on at a multiple of this, so that no offset that a lost entry may have had is given out again.
 const LOST_JUMP: Offset = 1 << 40;
-/// From this `cluster.version` on a segment whose records were all declared lost leaves the chain.
-const LOST_ROWS_VERSION: u32 = 3;
 /// No end may be above: leaves room for jumps.
 const OFFSET_MAX: Offset = 1 << 62;
 
@@ -99,7 +98,7 @@ impl Tx<'_> {
         partition.lost = merged(&partition.lost, LostRange { from: c.from, to: c.to });
         self.record_loss(&mut partition, c.from..c.to, &c.principal);
         // What is lost as a whole has no copies and gets no object: its row would hold up those behind it.
-        let rows = self.state.chain(c.partition).filter(|_| self.cluster().version >= LOST_ROWS_VERSION);
+        let rows = self.state.chain(c.partition).filter(|_| self.cluster().version >= feature::DROP_LOST_SEGMENTS);
         let lost = rows.filter(|row| row.object.is_none() && row.base_offset < c.to && is_lost(&partition, row));
         let keys: Vec<SegmentKey> = lost.map(|row| SegmentKey { id: row.segment }).collect();
         self.put(Arc::new(partition));

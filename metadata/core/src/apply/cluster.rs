@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use esker_types::{ErrorCode, ID_INCARNATION_SHIFT, ProducerId};
 
-use super::{NODES_VERSION, Tx, VERSION_MAX};
+use super::Tx;
 use crate::command::{AllocProducerIds, FinalizeVersion, InitCluster};
+use crate::feature;
+use crate::feature::VERSION_MAX;
 use crate::records::{BookieRecord, ClusterRecord, GatewayRecord};
 use crate::reply::{CommandResult, ProducerIdsReply, Reject, Reply};
 
@@ -45,13 +47,13 @@ impl Tx<'_> {
             return Err(Reject::new(ErrorCode::NewerVersion, reason));
         }
         let mut born = ClusterRecord::born(c.id, version, c.quorum, c.auto_create_topics, c.default_partitions);
-        if version >= crate::trash::UNDELETE_VERSION {
+        if version >= feature::TOPIC_UNDELETE {
             born.undelete_ms_default = crate::trash::UNDELETE_MS_DEFAULT;
         }
-        if version >= crate::deletion::DELETION_VERSION {
+        if version >= feature::CHECKED_DELETION {
             born.records_undelete_ms_default = crate::trash::UNDELETE_MS_DEFAULT;
         }
-        if version >= super::RECOVERY_POINT_VERSION {
+        if version >= feature::RECOVERY_POINTS {
             born.recovery_point_ms = super::recovery_point::DEFAULT_MS;
         }
         self.put(Arc::new(born));
@@ -77,10 +79,10 @@ impl Tx<'_> {
             let reason = format!("node {name} supports versions up to {version}: upgrade or stop it first");
             return Err(Reject::new(ErrorCode::NewerVersion, reason));
         }
-        let noted_before = cluster.version >= NODES_VERSION;
+        let noted_before = cluster.version >= feature::FORGET_NODES;
         cluster.version = c.version;
         self.put(Arc::new(cluster));
-        if !noted_before && c.version >= NODES_VERSION {
+        if !noted_before && c.version >= feature::FORGET_NODES {
             self.note_the_silent();
         }
         Ok(Reply::DONE)

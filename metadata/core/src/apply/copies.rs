@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use esker_types::{ErrorCode, SegmentId, WallMs};
 
-use super::{NODES_VERSION, REWRITE_VERSION, Tx};
+use super::Tx;
 use crate::change::{Change, IntentKey, SegmentKey};
 use crate::command::{AddCopy, DeleteDone, DropBookieCopies, PutIntent, ReplaceMember};
+use crate::feature;
 use crate::records::{BookieState, ClosedSegment, IntentRecord};
 use crate::reply::{CommandResult, Reject, Reply};
 
@@ -26,7 +27,7 @@ impl Tx<'_> {
             Some(open) if open == c.segment => drop(self.partition_at(partition.id, c.epoch)?),
             // Compaction is about to write it.
             _ if c.segment.rewritten_at().is_some() => {
-                self.since(REWRITE_VERSION, "compaction without a bucket needs")?;
+                self.since(feature::BOOKIE_COMPACTION, "compaction without a bucket needs")?;
                 drop(self.partition_at(partition.id, c.epoch)?);
             }
             _ => drop(self.closed_at(c.segment, c.ver)?),
@@ -72,7 +73,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn add_copy(&mut self, c: &AddCopy) -> CommandResult {
-        self.since(NODES_VERSION, "more copies than a segment had members need")?;
+        self.since(feature::FORGET_NODES, "more copies than a segment had members need")?;
         let mut segment = self.closed_at(c.segment, c.ver)?;
         if segment.holders.iter().any(|holder| holder.bookie == c.member.bookie) {
             let reason = format!("bookie {} holds segment {} already", c.member.bookie, c.segment);

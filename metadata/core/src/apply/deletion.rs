@@ -9,9 +9,10 @@ use super::Tx;
 use super::ownership::next_epoch;
 use crate::command::{Command, DeleteBegin};
 use crate::deletion::{
-    AcknowledgeDeletions, BeginCompaction, Cause, DELETION_VERSION, Deletion, DeletionWait, GAP_MS, Limits, Reason,
-    ReleaseRecords, Trim, UndeleteRecords,
+    AcknowledgeDeletions, BeginCompaction, Cause, Deletion, DeletionWait, GAP_MS, Limits, Reason, ReleaseRecords, Trim,
+    UndeleteRecords,
 };
+use crate::feature;
 use crate::records::{ClusterRecord, PartitionRecord, TopicRecord, TopicSettings};
 use crate::reply::{CommandResult, Reject, Reply};
 
@@ -20,7 +21,7 @@ const LOWERED_RECENTLY_MS: i64 = 3_600_000;
 
 impl Tx<'_> {
     pub(super) fn trim<R: Rules>(&mut self, c: &Trim) -> CommandResult {
-        self.since(DELETION_VERSION, "recorded deletions need")?;
+        self.since(feature::CHECKED_DELETION, "recorded deletions need")?;
         let mut partition = self.partition_at(c.partition, c.epoch)?;
         let (cause, now) = (c.reason.cause, self.state.wall());
         if c.to <= partition.log_start && cause != Cause::Purge {
@@ -95,7 +96,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn release_records<R: Rules>(&mut self, c: &ReleaseRecords) -> CommandResult {
-        self.since(DELETION_VERSION, "a grace period for deleted records needs")?;
+        self.since(feature::CHECKED_DELETION, "a grace period for deleted records needs")?;
         let (mut partition, now) = (self.partition_at(c.partition, c.epoch)?, self.state.wall());
         let due = self.state.releasable_to::<R>(&partition, now);
         let to = c.to.min(if c.for_space || !R::holds(Rule::ReleaseAfterGrace) { partition.log_start } else { due });
@@ -111,7 +112,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn undelete_records<R: Rules>(&mut self, c: &UndeleteRecords) -> CommandResult {
-        self.since(DELETION_VERSION, "undeleting records needs")?;
+        self.since(feature::CHECKED_DELETION, "undeleting records needs")?;
         let (topic, mut changed) = (self.topic(c.topic)?, Vec::new());
         for start in &c.starts {
             let mut partition = self.partition(start.partition)?;
@@ -143,7 +144,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn begin_compaction(&mut self, c: &BeginCompaction) -> CommandResult {
-        self.since(DELETION_VERSION, "recorded deletions need")?;
+        self.since(feature::CHECKED_DELETION, "recorded deletions need")?;
         let mut partition = self.partition_at(c.partition, c.epoch)?;
         let topic = self.topic_of(&partition)?;
         if topic.settings.compaction().is_none() {
@@ -155,7 +156,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn acknowledge_deletions(&mut self, c: &AcknowledgeDeletions) -> CommandResult {
-        self.since(DELETION_VERSION, "recorded deletions need")?;
+        self.since(feature::CHECKED_DELETION, "recorded deletions need")?;
         let topic = self.topic(c.topic)?;
         for id in &topic.partitions {
             let mut partition = self.partition(*id)?;

@@ -4,16 +4,17 @@ use std::sync::Arc;
 
 use esker_types::{BookieId, GatewayId, InstanceId};
 
+use super::Tx;
 use super::node::unknown;
-use super::{NODES_VERSION, Tx};
 use crate::change::{BrokerKey, Change, GatewayKey};
 use crate::command::ForgetNode;
+use crate::feature;
 use crate::records::{BookieRecord, BookieState, NodeRef};
 use crate::reply::{CommandResult, Reject, Reply};
 
 impl Tx<'_> {
     pub(super) fn forget_node(&mut self, c: &ForgetNode) -> CommandResult {
-        self.since(NODES_VERSION, "forgetting nodes needs")?;
+        self.since(feature::FORGET_NODES, "forgetting nodes needs")?;
         match c.node {
             NodeRef::Gateway(id) => self.forget_gateway(id),
             NodeRef::Bookie(id) => self.forget_bookie(id),

@@ -5,8 +5,8 @@ use esker_types::ErrorCode;
 use super::Tx;
 use crate::change::{Change, GroupKey};
 use crate::command::AlterGroup;
+use crate::feature;
 use crate::group_settings::queues;
-use crate::queues::QUEUES_VERSION;
 use crate::records::{GroupRecord, GroupSettings};
 use crate::reply::{CommandResult, Reject, Reply};
 
@@ -23,10 +23,10 @@ impl Tx<'_> {
             return Err(Reject::new(ErrorCode::InvalidGroupId, reason));
         }
         if let Some(setting) = c.settings.iter().find(|setting| queues::is_setting(&setting.name)) {
-            self.since(QUEUES_VERSION, &format!("{} needs", setting.name))?;
+            self.since(feature::QUEUES, &format!("{} needs", setting.name))?;
         }
         if let Some(setting) = c.settings.iter().find(|setting| queues::CONSUMER_IGNORED.contains(&&*setting.name)) {
-            self.since(super::KAFKA_4_4_CONFIGS_VERSION, &format!("{} needs", setting.name))?;
+            self.since(feature::KAFKA_4_4_CONFIGS, &format!("{} needs", setting.name))?;
         }
         let old = self.state.group(&c.name).map_or(GroupSettings::NONE, |group| group.settings.clone());
         let settings = old.with(&c.settings)?;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use esker_types::{ErrorCode, PartitionId};
 
 use super::Tx;
-use crate::deletion::DELETION_VERSION;
+use crate::feature;
 use crate::mirror::{
-    CreateMirror, MIRROR_VERSION, MirrorChange, MirrorSource, MirrorState, NoteMirrored, NoteTimers, PartitionMirror,
+    CreateMirror, MirrorChange, MirrorSource, MirrorState, NoteMirrored, NoteTimers, PartitionMirror,
     SOURCE_CLUSTER_MAX, SetMirror, TopicMirror,
 };
 use crate::records::{PartitionRecord, TopicRecord};
@@ -19,9 +19,9 @@ const ARCHIVES: &str = "storing keep-history with a topic needs";
 
 impl Tx<'_> {
     pub(super) fn create_mirror(&mut self, c: &CreateMirror) -> CommandResult {
-        self.since(MIRROR_VERSION, WHAT)?;
+        self.since(feature::MIRRORS, WHAT)?;
         if c.archive {
-            self.since(DELETION_VERSION, ARCHIVES)?;
+            self.since(feature::CHECKED_DELETION, ARCHIVES)?;
         }
         check_source(&c.source)?;
         check_ordinary(&c.topic.name, c.topic.internal)?;
@@ -35,7 +35,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn set_mirror(&mut self, c: &SetMirror) -> CommandResult {
-        self.since(MIRROR_VERSION, WHAT)?;
+        self.since(feature::MIRRORS, WHAT)?;
         let (mut named, mut planned) = (BTreeSet::new(), Vec::new());
         for change in &c.changes {
             let topic = self.state.live_topic(change.topic).cloned();
@@ -46,7 +46,7 @@ impl Tx<'_> {
             }
             let next = next_state(&topic, change)?;
             if change.archive.is_some() {
-                self.since(DELETION_VERSION, ARCHIVES)?;
+                self.since(feature::CHECKED_DELETION, ARCHIVES)?;
             }
             let old = topic.mirror.as_ref();
             let was_archive = old.is_some_and(|mirror| mirror.archive);
@@ -62,7 +62,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn note_mirrored(&mut self, c: &NoteMirrored) -> CommandResult {
-        self.since(MIRROR_VERSION, WHAT)?;
+        self.since(feature::MIRRORS, WHAT)?;
         let mut partition = self.partition_at(c.partition, c.epoch)?;
         let promoted =
             |mirror: &&mut PartitionMirror| !mirror.state.accepts_mirror() && mirror.promotion == c.promotion;
@@ -77,7 +77,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn note_timers(&mut self, c: &NoteTimers) -> CommandResult {
-        self.since(DELETION_VERSION, "mirrored timers need")?;
+        self.since(feature::CHECKED_DELETION, "mirrored timers need")?;
         let topic = self.topic(c.topic)?;
         if !topic.mirror.as_ref().is_some_and(|mirror| mirror.state.accepts_mirror()) {
             return Err(Reject::precondition(format!("topic {:?} does not follow a source", topic.name)));

@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 pub(crate) use close::merged_all;
 use esker_types::{Epoch, ErrorCode, PartitionId, Rule, Rules, WallMs};
-pub use recovery_point::{RECOVERY_POINT_VERSION, SetRecoveryPoint};
+pub use recovery_point::SetRecoveryPoint;
 pub use topic::is_reserved;
 
 use crate::bucket::{ahead_message, is_allowed_while_ahead};
@@ -36,36 +36,13 @@ use crate::command::{Command, Setting};
 use crate::deletion::RECORDS_UNDELETE_MS;
 use crate::records::{ClusterRecord, PartitionRecord};
 use crate::reply::{CommandResult, Reject, Reply};
-use crate::settings;
 use crate::state::State;
+use crate::{feature, settings};
 
 /// Partitions that one topic may have.
 pub const PARTITIONS_PER_TOPIC_MAX: u32 = 100_000;
 /// Kafka's bound on the length of a topic name; node names keep to it too.
 pub const TOPIC_NAME_MAX: usize = 249;
-/// Newest `cluster.version` that this build can write.
-pub const VERSION_MAX: u32 = 12;
-/// From this `cluster.version` on, the topic and group configs of Kafka 4.4 are stored.
-const KAFKA_4_4_CONFIGS_VERSION: u32 = 12;
-/// From this `cluster.version` on nodes can be forgotten, segments get more copies than they had members, and it is noted when a
-/// node fell silent.
-pub(crate) const NODES_VERSION: u32 = 3;
-/// From this `cluster.version` on topics are compacted without a bucket.
-const REWRITE_VERSION: u32 = 6;
-/// From this `cluster.version` on compaction may rewrite the newest closed segment and sets delete horizons on transaction markers.
-pub const COMPACT_NEWEST_VERSION: u32 = 8;
-/// From this `cluster.version` on there are quotas of time.
-const REQUEST_TIME_VERSION: u32 = 6;
-/// From this `cluster.version` on gateways have more addresses than one for each door.
-const LISTENERS_VERSION: u32 = 6;
-/// From this `cluster.version` on users have tenants and groups, and changes to topics a quota.
-const TENANTS_VERSION: u32 = 7;
-/// From this `cluster.version` on apply confines tenant admins to their tenant, and a deleted user leaves a tombstone.
-pub(crate) const ISOLATION_VERSION: u32 = 8;
-/// From this `cluster.version` on there are users and rules.
-pub(crate) const RIGHTS_VERSION: u32 = 5;
-/// From this `cluster.version` on there are settings of brokers, and topics remember that a default was chosen.
-const BROKER_SETTINGS_VERSION: u32 = 2;
 
 /// What one batch did.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -195,25 +172,25 @@ impl Tx<'_> {
     /// The same for settings, those that are new since.
     fn knows(&self, settings: &[Setting], is_new: fn(&str) -> bool) -> Result<(), Reject> {
         if let Some(setting) = settings.iter().find(|setting| crate::trash::is_setting(&setting.name)) {
-            self.since(crate::trash::UNDELETE_VERSION, &format!("{} needs", setting.name))?;
+            self.since(feature::TOPIC_UNDELETE, &format!("{} needs", setting.name))?;
         }
         if let Some(setting) = settings.iter().find(|setting| settings::forwarding::is_setting(&setting.name)) {
-            self.since(crate::queues::QUEUES_VERSION, &format!("{} needs", setting.name))?;
+            self.since(feature::QUEUES, &format!("{} needs", setting.name))?;
         }
         if settings.iter().any(|setting| setting.name == RECORDS_UNDELETE_MS) {
-            self.since(crate::deletion::DELETION_VERSION, &format!("{RECORDS_UNDELETE_MS} needs"))?;
+            self.since(feature::CHECKED_DELETION, &format!("{RECORDS_UNDELETE_MS} needs"))?;
         }
         if let Some(setting) = settings.iter().find(|setting| settings::kept::needs_version_12(setting)) {
-            self.since(KAFKA_4_4_CONFIGS_VERSION, &format!("{} needs", setting.name))?;
+            self.since(feature::KAFKA_4_4_CONFIGS, &format!("{} needs", setting.name))?;
         }
         let new = settings.iter().find(|setting| is_new(&setting.name));
-        new.map_or(Ok(()), |setting| self.since(settings::KEPT_SINCE, &format!("{} needs", setting.name)))
+        new.map_or(Ok(()), |setting| self.since(feature::KAFKA_CONFIGS, &format!("{} needs", setting.name)))
     }
 
     /// The same for the largest batch.
     fn takes(&self, bytes: Option<u32>) -> Result<(), Reject> {
         match bytes.filter(|bytes| *bytes > settings::MAX_MESSAGE_BYTES_ONCE) {
-            Some(_) => self.since(settings::KEPT_SINCE, "batches of more than 8 MiB need"),
+            Some(_) => self.since(feature::KAFKA_CONFIGS, "batches of more than 8 MiB need"),
             None => Ok(()),
         }
     }

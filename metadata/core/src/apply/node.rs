@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use esker_types::{BookieId, BootId, ErrorCode, GatewayId, InstanceId, SessionId, WallMs};
 
-use super::{LISTENERS_VERSION, NODES_VERSION, TOPIC_NAME_MAX, Tx};
+use super::{TOPIC_NAME_MAX, Tx};
 use crate::change::{Change, SessionKey};
 use crate::command::{
     DrainBookie, DrainGateway, ExpireSession, LoseBookie, OpenSession, RegisterBookie, RegisterGateway, ReportBookie,
 };
+use crate::feature;
 use crate::records::{BookieRecord, BookieState, GatewayAddresses, GatewayRecord, NodeRef, SessionRecord};
 use crate::reply::{BookieReply, CommandResult, GatewayReply, Reject, Reply, SessionReply};
 
@@ -36,7 +37,7 @@ impl Tx<'_> {
             name: c.name.clone(),
             boot: c.boot,
             session: Some(session),
-            addresses: match self.since(LISTENERS_VERSION, "listeners need") {
+            addresses: match self.since(feature::LISTENERS, "listeners need") {
                 Ok(()) => c.addresses.clone(),
                 // Older voters do not know them.
                 Err(_) => GatewayAddresses { listeners: Vec::new(), ..c.addresses.clone() },
@@ -251,7 +252,7 @@ impl Tx<'_> {
 
     /// What a node gets that has just lost its session.
     fn silent_now(&self) -> WallMs {
-        if self.cluster().version < NODES_VERSION { WallMs(0) } else { self.state.wall() }
+        if self.cluster().version < feature::FORGET_NODES { WallMs(0) } else { self.state.wall() }
     }
 
     fn set_session(&mut self, node: NodeRef, session: Option<SessionId>) {

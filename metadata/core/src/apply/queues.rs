@@ -6,9 +6,9 @@ use esker_types::{ErrorCode, TopicId};
 
 use super::Tx;
 use super::ownership::next_epoch;
-use crate::deletion::DELETION_VERSION;
+use crate::feature;
 use crate::queues::{
-    CreateSubscription, DeleteSubscription, Follows, QUEUES_VERSION, ResetSubscription, STARTS_MAX, STATE_TOPIC_PREFIX,
+    CreateSubscription, DeleteSubscription, Follows, ResetSubscription, STARTS_MAX, STATE_TOPIC_PREFIX,
     SUBSCRIPTION_NAME_MAX, SUBSCRIPTIONS_MAX, SubscriptionKind, SubscriptionRecord, TIMERS,
 };
 use crate::records::{CleanupPolicy, Owner, PartitionRecord, TopicRecord, TopicSettings};
@@ -25,7 +25,7 @@ const FORWARD_HOPS_MAX: usize = 8;
 
 impl Tx<'_> {
     pub(super) fn create_subscription(&mut self, c: &CreateSubscription) -> CommandResult {
-        self.since(QUEUES_VERSION, "subscriptions need")?;
+        self.since(feature::QUEUES, "subscriptions need")?;
         let topic = self.topic(c.topic)?;
         if c.name.is_empty() || c.name.len() > SUBSCRIPTION_NAME_MAX {
             let reason = format!("a subscription needs a name of 1 to {SUBSCRIPTION_NAME_MAX} bytes");
@@ -58,10 +58,10 @@ impl Tx<'_> {
     }
 
     pub(super) fn delete_subscription(&mut self, c: &DeleteSubscription) -> CommandResult {
-        self.since(QUEUES_VERSION, "subscriptions need")?;
+        self.since(feature::QUEUES, "subscriptions need")?;
         let topic = self.topic(c.topic)?;
         if c.name == TIMERS {
-            self.since(DELETION_VERSION, "deleting timers needs")?;
+            self.since(feature::CHECKED_DELETION, "deleting timers needs")?;
             if topic.settings.forwarding().is_some() {
                 let reason = format!("cannot delete the timers of topic {:?}: remove {FORWARD_TO} first", topic.name);
                 return Err(Reject::new(ErrorCode::InvalidRequest, reason));
@@ -78,7 +78,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn reset_subscription(&mut self, c: &ResetSubscription) -> CommandResult {
-        self.since(QUEUES_VERSION, "subscriptions need")?;
+        self.since(feature::QUEUES, "subscriptions need")?;
         let topic = self.topic(c.topic)?;
         check_not_timers(&c.name)?;
         let unknown =

@@ -2,15 +2,14 @@ use std::sync::Arc;
 
 use esker_types::ErrorCode;
 
-use super::{REQUEST_TIME_VERSION, TENANTS_VERSION, Tx};
+use super::Tx;
 use crate::change::{Change, QuotaKey};
 use crate::command::{AlterQuota, Asker};
+use crate::feature;
 use crate::records::{QuotaFor, QuotaKind, QuotaRecord};
 use crate::reply::{CommandResult, Reject, Reply};
 use crate::rights::{CLUSTER_NAME, Caller, Operation, ResourceKind};
 
-/// From this `cluster.version` on a quota change requires AlterConfigs on the cluster, as in Kafka. Before, it required Alter.
-const ALTER_CONFIGS_VERSION: u32 = 8;
 const QUOTAS_MAX: usize = 10_000;
 const TEXT_MAX: usize = 255;
 
@@ -19,10 +18,10 @@ impl Tx<'_> {
     pub(super) fn alter_quota(&mut self, c: &AlterQuota) -> CommandResult {
         self.may_alter_quotas(c.by.as_ref())?;
         if c.values.iter().any(|value| value.kind == QuotaKind::RequestTime) {
-            self.since(REQUEST_TIME_VERSION, "quotas of request time need")?;
+            self.since(feature::REQUEST_QUOTAS, "quotas of request time need")?;
         }
         if c.whom.tenant.is_some() || c.values.iter().any(|value| value.kind == QuotaKind::Mutations) {
-            self.since(TENANTS_VERSION, "quotas of tenants, and of changes to topics, need")?;
+            self.since(feature::TENANTS, "quotas of tenants, and of changes to topics, need")?;
         }
         let invalid = |reason: &str| Err(Reject::new(ErrorCode::InvalidRequest, reason));
         let QuotaFor { user, client, address, tenant } = &c.whom;
@@ -58,7 +57,7 @@ impl Tx<'_> {
     }
 
     fn may_alter_quotas(&self, by: Option<&Asker>) -> Result<(), Reject> {
-        let Some(by) = by.filter(|_| self.cluster().version >= ALTER_CONFIGS_VERSION) else {
+        let Some(by) = by.filter(|_| self.cluster().version >= feature::QUOTA_ALTER_CONFIGS) else {
             return self.may_alter_rights(by, None);
         };
         let host = by.host.parse().map_err(|_| Reject::precondition(format!("{:?} is not an IP address", by.host)))?;

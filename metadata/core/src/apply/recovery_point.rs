@@ -6,11 +6,10 @@ use std::sync::Arc;
 use esker_types::ErrorCode;
 
 use super::Tx;
+use crate::feature;
 use crate::records::ClusterRecord;
 use crate::reply::{CommandResult, Reject, Reply};
 
-/// From this `cluster.version` on gateways write recovery points and offload the audit log.
-pub const RECOVERY_POINT_VERSION: u32 = 9;
 /// The bound of a cluster that is bootstrapped at that version or later, ms.
 pub(super) const DEFAULT_MS: u64 = 300_000;
 /// 5 s to 1 h, ms. Replaced objects are kept until a newer point exists, so a long bound would delay their deletion.
@@ -26,7 +25,7 @@ crate::messages! {
 
 impl Tx<'_> {
     pub(super) fn set_recovery_point(&mut self, c: &SetRecoveryPoint) -> CommandResult {
-        self.since(RECOVERY_POINT_VERSION, "recovery points need")?;
+        self.since(feature::RECOVERY_POINTS, "recovery points need")?;
         if c.max_age_ms != 0 && !RANGE_MS.contains(&c.max_age_ms) {
             let reason = format!("the recovery point's maximum age is {} ms: use 5s to 1h, or off", c.max_age_ms);
             return Err(Reject::new(ErrorCode::InvalidConfig, reason));

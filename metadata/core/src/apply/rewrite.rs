@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use esker_types::{ErrorCode, Quorum, SegmentId};
 
-use super::{COMPACT_NEWEST_VERSION, REWRITE_VERSION, Tx};
+use super::Tx;
 use crate::change::{Change, IntentKey, SegmentKey};
 use crate::command::{NoteCleaned, ReplaceObject, Rewrite};
-use crate::deletion::DELETION_VERSION;
+use crate::feature;
 use crate::records::{ClosedSegment, PASSES_MAX, PartitionRecord, Rewritten};
 use crate::reply::{CommandResult, Reject, Reply};
 
 impl Tx<'_> {
     pub(super) fn rewrite(&mut self, c: &Rewrite) -> CommandResult {
-        self.since(REWRITE_VERSION, "compaction without a bucket needs")?;
+        self.since(feature::BOOKIE_COMPACTION, "compaction without a bucket needs")?;
         let partition = self.partition_at(c.partition, c.epoch)?;
         let stored = SegmentId { partition: c.partition, n: c.stored_n };
         if self.state.stored_as(stored).is_some() {
@@ -57,7 +57,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn replace_object(&mut self, c: &ReplaceObject) -> CommandResult {
-        self.since(COMPACT_NEWEST_VERSION, "compaction of the newest closed segment needs")?;
+        self.since(feature::COMPACT_NEWEST, "compaction of the newest closed segment needs")?;
         let partition = self.partition_at(c.partition, c.epoch)?;
         let id = SegmentId { partition: c.partition, n: c.of.n };
         let row = self.state.segment(id).filter(|row| row.object.is_some() && id.n <= partition.folded_to());
@@ -69,7 +69,8 @@ impl Tx<'_> {
         };
         let key = c.place.key;
         // Erasure moves a segment unchanged, together with others of its partition. Its replicas stay valid.
-        let is_moved = self.cluster().version >= DELETION_VERSION && (c.digest, c.last) == (row.digest, row.last);
+        let is_moved =
+            self.cluster().version >= feature::CHECKED_DELETION && (c.digest, c.last) == (row.digest, row.last);
         let fits = if key.shared { is_moved } else { key.n == id.n };
         if !fits || (key.partition, key.incarnation) != (id.partition, self.cluster().incarnation) {
             return Err(Reject::new(ErrorCode::InvalidRequest, format!("object {key} cannot hold segment {id}")));
@@ -106,11 +107,11 @@ impl Tx<'_> {
 
     /// The quorum of the last replaced segment, or the topic's if it has been lowered since: the bookies for the old one may be gone.
     fn rewrite_quorum(&self, partition: &PartitionRecord, last: &ClosedSegment) -> Quorum {
-        let topic = self.state.topic(partition.topic).filter(|_| self.cluster().version >= COMPACT_NEWEST_VERSION);
+        let topic = self.state.topic(partition.topic).filter(|_| self.cluster().version >= feature::COMPACT_NEWEST);
         topic.map(|topic| topic.settings.quorum).filter(|quorum| quorum.ack < last.quorum.ack).unwrap_or(last.quorum)
     }
 
-    /// The rows that go: neighbours without a hole, on bookies alone. Before [`COMPACT_NEWEST_VERSION`] never the newest: older
+    /// The rows that go: neighbours without a hole, on bookies alone. Before [`feature::COMPACT_NEWEST`] never the newest: older
     /// gateways cannot read producer state from a rewritten segment.
     fn replaced(&self, partition: &PartitionRecord, c: &Rewrite) -> Result<Vec<Arc<ClosedSegment>>, Reject> {
         let (Some(first), Some(last)) = (c.of.first(), c.of.last()) else {
@@ -122,13 +123,13 @@ impl Tx<'_> {
         let follow = rows.windows(2).all(|pair| pair[0].end_offset == pair[1].base_offset);
         // The object of a released segment gets its grave from the manifest, so the row need not name it.
         let is_released = |row: &ClosedSegment| {
-            self.cluster().version >= DELETION_VERSION
+            self.cluster().version >= feature::CHECKED_DELETION
                 && row.end_offset <= partition.kept_from()
                 && row.segment.n <= partition.folded_to()
         };
         let here =
             rows.iter().all(|row| (row.object.is_none() || is_released(row)) && row.segment.n >= partition.copies_from);
-        let keeps_newest = self.cluster().version < COMPACT_NEWEST_VERSION;
+        let keeps_newest = self.cluster().version < feature::COMPACT_NEWEST;
         let newest = partition.last.as_ref().is_none_or(|newest| keeps_newest && last.n >= newest.n);
         if !same || !follow || !here || newest {
             let reason = format!("segments {} to {} of partition {} are others now", first.n, last.n, partition.id);
@@ -154,7 +155,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn note_cleaned(&mut self, c: &NoteCleaned) -> CommandResult {
-        self.since(REWRITE_VERSION, "compaction without a bucket needs")?;
+        self.since(feature::BOOKIE_COMPACTION, "compaction without a bucket needs")?;
         let mut partition = self.partition_at(c.partition, c.epoch)?;
         let in_order = c.cleaned.windows(2).all(|pair| pair[0].upto <= pair[1].upto);
         let newest = c.cleaned.last().map_or(0, |note| note.upto);

@@ -2,9 +2,10 @@ use std::sync::Arc;
 
 use esker_types::ErrorCode;
 
-use super::{ISOLATION_VERSION, RIGHTS_VERSION, TENANTS_VERSION, Tx};
+use super::Tx;
 use crate::change::{AclKey, Change, CredentialKey, UserKey};
 use crate::command::{AlterUser, Asker, CreateAcl, DeleteAcls};
+use crate::feature;
 use crate::records::{CredentialRecord, Mechanism, Secret, UserRecord};
 use crate::reply::{AclsReply, CommandResult, Reject, Reply};
 use crate::rights::{Acl, CLUSTER_NAME, Caller, Operation, Pattern, ResourceKind};
@@ -24,13 +25,13 @@ const ITERATIONS: std::ops::RangeInclusive<u32> = 4_096..=16_384;
 impl Tx<'_> {
     /// Whether the asker may still do it: with users and rules of this name, or with all.
     pub(super) fn may_alter_rights(&self, by: Option<&Asker>, name: Option<&str>) -> Result<(), Reject> {
-        self.since(RIGHTS_VERSION, "users and ACLs need")?;
+        self.since(feature::ACLS, "users and ACLs need")?;
         let Some(by) = by else { return Ok(()) };
         let host = by.host.parse().map_err(|_| Reject::precondition(format!("{:?} is not an IP address", by.host)))?;
         let names = [by.name.as_str()];
         let caller = Caller::new(&names, host);
         // Older voters apply the ACLs of a disabled user, and old logs must replay to the same state.
-        let by_old_rule = self.cluster().version < ISOLATION_VERSION
+        let by_old_rule = self.cluster().version < feature::TENANT_ISOLATION
             && self.state.is_locked_out(caller)
             && self.state.rules().allow(caller, Operation::Alter, ResourceKind::Cluster, CLUSTER_NAME);
         match by_old_rule || self.state.may_alter_rights(caller, name) {
@@ -85,7 +86,7 @@ impl Tx<'_> {
         c.credentials.iter().try_for_each(|credential| check_credential(&c.name, credential))?;
         let old = self.state.user(&c.name).cloned();
         if c.tenant.is_some() || c.groups.is_some() || ruled.is_some() {
-            self.since(TENANTS_VERSION, "tenants and groups need")?;
+            self.since(feature::TENANTS, "tenants and groups need")?;
         }
         c.tenant.iter().try_for_each(|tenant| check_tenant(tenant))?;
         if let Some(groups) = &c.groups
@@ -100,7 +101,7 @@ impl Tx<'_> {
             let reason = format!("user {:?} does not belong to your tenant", c.name);
             return Err(Reject::new(ErrorCode::NotAuthorized, reason));
         }
-        let isolates = self.cluster().version >= ISOLATION_VERSION;
+        let isolates = self.cluster().version >= feature::TENANT_ISOLATION;
         if isolates {
             self.state.check_isolation(c)?;
         }

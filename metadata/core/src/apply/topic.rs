@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use esker_types::{ErrorCode, PartitionId, Quorum, TopicId};
 
-use super::{BROKER_SETTINGS_VERSION, COMPACT_NEWEST_VERSION, PARTITIONS_PER_TOPIC_MAX, TOPIC_NAME_MAX, Tx};
+use super::{PARTITIONS_PER_TOPIC_MAX, TOPIC_NAME_MAX, Tx};
 use crate::change::{IntentKey, PartitionKey, SegmentKey, TopicKey};
 use crate::command::{AddPartitions, AlterTopic, CreateTopic, DeleteTopic, Setting};
 use crate::records::{
@@ -12,8 +12,8 @@ use crate::records::{
     TopicSettings,
 };
 use crate::reply::{CommandResult, Reject, Reply, TopicReply};
-use crate::settings;
-use crate::trash::{PROTECTION, Purge, PurgeReason, UNDELETE_VERSION};
+use crate::trash::{PROTECTION, Purge, PurgeReason};
+use crate::{feature, settings};
 
 impl Tx<'_> {
     pub(super) fn create_topic(&mut self, c: &CreateTopic) -> CommandResult {
@@ -165,8 +165,11 @@ impl Tx<'_> {
         segments.into_iter().for_each(|key| self.put(crate::Change::SegmentGone(key)));
         self.put(crate::Change::PartitionGone(PartitionKey { id }));
         let cluster = self.cluster();
-        let (incarnation, revision) =
-            if cluster.version >= UNDELETE_VERSION { (cluster.incarnation, self.state.revision()) } else { (0, 0) };
+        let (incarnation, revision) = if cluster.version >= feature::TOPIC_UNDELETE {
+            (cluster.incarnation, self.state.revision())
+        } else {
+            (0, 0)
+        };
         self.put(Arc::new(DeletedPartition { id, topic, deleted: self.state.wall(), incarnation, revision, purge }));
     }
 
@@ -186,15 +189,15 @@ impl Tx<'_> {
     fn cleans(&self, settings: &TopicSettings) -> Result<(), Reject> {
         match settings.cleanup_policy.0 {
             None | Some(CleanupPolicy::Delete) => Ok(()),
-            Some(CleanupPolicy::Keep) => self.since(crate::deletion::DELETION_VERSION, "an empty cleanup.policy needs"),
-            Some(_) => self.since(settings::KEPT_SINCE, "cleanup.policy=compact needs"),
+            Some(CleanupPolicy::Keep) => self.since(feature::CHECKED_DELETION, "an empty cleanup.policy needs"),
+            Some(_) => self.since(feature::KAFKA_CONFIGS, "cleanup.policy=compact needs"),
         }
     }
 
     /// Earlier versions accepted contradicting lags. A topic that has them can still be altered in other respects.
     fn check_compaction_lags(&self, changes: &[Setting], settings: &TopicSettings) -> Result<(), Reject> {
         let changed = changes.iter().any(|change| change.name.ends_with(".compaction.lag.ms"));
-        match changed && self.cluster().version >= COMPACT_NEWEST_VERSION {
+        match changed && self.cluster().version >= feature::COMPACT_NEWEST {
             true => settings.check_compaction_lags(),
             false => Ok(()),
         }
@@ -243,11 +246,11 @@ fn starting_settings(c: &CreateTopic, cluster: &ClusterRecord) -> Result<TopicSe
 /// Before its version a cluster has no word for a code that was chosen although it is the default, nor for the least copies that
 /// a producer wants: those were held against the quorum, and forgotten.
 fn remembered(mut settings: TopicSettings, cluster: &ClusterRecord) -> TopicSettings {
-    if cluster.version < BROKER_SETTINGS_VERSION {
+    if cluster.version < feature::BROKER_CONFIGS {
         settings.timestamp_type.0 = settings.timestamp_type.0.filter(|code| *code != TimestampType::default());
         settings.compression_type.0 = settings.compression_type.0.filter(|code| *code != CompressionType::default());
     }
-    if cluster.version < settings::KEPT_SINCE {
+    if cluster.version < feature::KAFKA_CONFIGS {
         settings.min_insync_replicas = None;
         settings.cleanup_policy.0 = settings.cleanup_policy.0.filter(|policy| *policy != CleanupPolicy::default());
     }
@@ -292,7 +295,7 @@ impl Tx<'_> {
         }
         match (name.starts_with("__"), internal) {
             (true, false) if is_reserved(name) => refuse("is reserved for the cluster itself"),
-            (true, false) => self.since(settings::KEPT_SINCE, "topic names that begin with \"__\" need"),
+            (true, false) => self.since(feature::KAFKA_CONFIGS, "topic names that begin with \"__\" need"),
             (false, true) => refuse("is not one for an internal topic: it must begin with \"__\""),
             _ => Ok(()),
         }

@@ -7,14 +7,15 @@ use esker_types::{ErrorCode, Rule, Rules, TopicId, WallMs, first_id};
 use super::Tx;
 use super::topic::reply;
 use crate::change::DeletedKey;
-use crate::deletion::{DELETION_VERSION, ForgetPurged};
+use crate::deletion::ForgetPurged;
+use crate::feature;
 use crate::records::{ClusterRecord, TopicRecord, Trashed};
 use crate::reply::{CommandResult, Reject, Reply};
-use crate::trash::{PurgeReason, PurgeTopic, TrashTopic, UNDELETE_VERSION, UndeleteTopic};
+use crate::trash::{PurgeReason, PurgeTopic, TrashTopic, UndeleteTopic};
 
 impl Tx<'_> {
     pub(super) fn trash_topic(&mut self, c: &TrashTopic) -> CommandResult {
-        self.since(UNDELETE_VERSION, "a grace period for deleted topics needs")?;
+        self.since(feature::TOPIC_UNDELETE, "a grace period for deleted topics needs")?;
         if self.state.topic_was_deleted(c.topic) || self.state.is_trashed(c.topic) {
             return Ok(Reply::DONE);
         }
@@ -32,7 +33,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn undelete_topic(&mut self, c: &UndeleteTopic) -> CommandResult {
-        self.since(UNDELETE_VERSION, "undeleting topics needs")?;
+        self.since(feature::TOPIC_UNDELETE, "undeleting topics needs")?;
         let topic = self.unpurged(c.topic)?;
         match self.state.topic_by_name(&c.name) {
             // A retry after an unknown outcome.
@@ -51,7 +52,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn purge_topic<R: Rules>(&mut self, c: &PurgeTopic) -> CommandResult {
-        self.since(UNDELETE_VERSION, "purging topics needs")?;
+        self.since(feature::TOPIC_UNDELETE, "purging topics needs")?;
         if self.state.topic_was_deleted(c.topic) {
             return Ok(Reply::DONE);
         }
@@ -64,7 +65,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn forget_purged(&mut self, c: &ForgetPurged) -> CommandResult {
-        self.since(DELETION_VERSION, "dropping the rows of purged partitions needs")?;
+        self.since(feature::CHECKED_DELETION, "dropping the rows of purged partitions needs")?;
         let ids = self.state.forgettable_partitions(c.backed_up);
         let Some(highest) = ids.iter().map(|id| id.0).max() else { return Ok(Reply::DONE) };
         let mut cluster = ClusterRecord::clone(&self.cluster());

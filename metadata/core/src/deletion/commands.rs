@@ -2,8 +2,9 @@
 
 use esker_types::{Epoch, Offset, PartitionId, TopicId};
 
-use super::{DELETION_VERSION, Limits, Reason};
+use super::{Limits, Reason};
 use crate::command::{Command, DeleteBegin};
+use crate::feature;
 use crate::state::State;
 
 /// Purged partitions that keep their row, however old they are.
@@ -66,7 +67,7 @@ crate::messages! {
 
 impl State {
     pub fn records_deletions(&self) -> bool {
-        self.cluster().is_some_and(|cluster| cluster.version >= DELETION_VERSION)
+        self.supports(feature::CHECKED_DELETION)
     }
 
     /// The form of a trim that this cluster's version accepts. None: it fails the checks that older voters do not make.

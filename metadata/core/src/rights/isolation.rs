@@ -9,8 +9,8 @@ use esker_types::ErrorCode;
 
 use super::decision::{GROUP, USER};
 use super::{Caller, Permission, ResourceKind};
-use crate::apply::{ISOLATION_VERSION, RIGHTS_VERSION};
 use crate::command::{AlterUser, Asker, Command};
+use crate::feature;
 use crate::reply::Reject;
 use crate::state::State;
 
@@ -20,7 +20,7 @@ impl State {
     pub fn needs_precheck(&self, command: &Command) -> bool {
         let version = self.cluster().map_or(0, |cluster| cluster.version);
         (matches!(command, Command::AlterUser(_)) || asker(command).is_some())
-            && (RIGHTS_VERSION..ISOLATION_VERSION).contains(&version)
+            && (feature::ACLS..feature::TENANT_ISOLATION).contains(&version)
     }
 
     /// Rejects what apply rejects from `cluster.version` 8 on, and deletions that would not lock the user out.

@@ -187,7 +187,7 @@ fn there_is_no_grace_period_without_offload_or_after_an_upgrade() {
     assert_eq!(w.refused(alter(RECORDS_UNDELETE_MS, 5)), ErrorCode::NewerVersion);
     assert_eq!(w.state.trim_command(trim(&w, 10, retention(1))), None);
     w.ok(w.state.trim_command(trim(&w, 10, Cause::Request)).unwrap());
-    w.ok(FinalizeVersion { version: DELETION_VERSION });
+    w.ok(FinalizeVersion { version: feature::CHECKED_DELETION });
     w.ok(trim(&w, 20, Cause::Request));
     assert_eq!((bounds(&w), history(&w)), ((20, 20), vec![(Cause::Unrecorded, 0, 10), (Cause::Request, 10, 20)]));
 }

@@ -37,7 +37,13 @@ fn assert_paired(world: &World) {
 fn queues_need_their_cluster_version() {
     let mut world = World { state: State::default(), wall: 1 };
     let (id, quorum) = (ClusterId([1; 16]), crate::world::QUORUM);
-    world.ok(InitCluster { id, quorum, auto_create_topics: false, default_partitions: 1, version: QUEUES_VERSION - 1 });
+    world.ok(InitCluster {
+        id,
+        quorum,
+        auto_create_topics: false,
+        default_partitions: 1,
+        version: feature::QUEUES - 1,
+    });
     (1..=3).for_each(|n| drop(world.ok(crate::world::bookie(n))));
     world.ok(topic(1, "t", 1));
     assert_eq!(world.refused(subscription("s", &[])), ErrorCode::NewerVersion);

@@ -13,13 +13,13 @@ fn new_clusters_have_a_bound_and_upgraded_ones_have_none_until_it_is_set() {
     };
     let set = |max_age_ms| Command::from(SetRecoveryPoint { max_age_ms });
     let mut new = State::default();
-    apply(&mut new, InitCluster { version: RECOVERY_POINT_VERSION, ..init(1) }.into()).unwrap();
+    apply(&mut new, InitCluster { version: feature::RECOVERY_POINTS, ..init(1) }.into()).unwrap();
     assert_eq!(bound(&new), 300_000);
 
     let mut old = State::default();
     apply(&mut old, InitCluster { version: 8, ..init(1) }.into()).unwrap();
     assert_eq!(apply(&mut old, set(60_000)), Err(ErrorCode::NewerVersion));
-    apply(&mut old, FinalizeVersion { version: RECOVERY_POINT_VERSION }.into()).unwrap();
+    apply(&mut old, FinalizeVersion { version: feature::RECOVERY_POINTS }.into()).unwrap();
     assert_eq!(bound(&old), 0);
     for invalid in [1, 4_999, 3_600_001, u64::MAX] {
         assert_eq!(apply(&mut old, set(invalid)), Err(ErrorCode::InvalidConfig));

@@ -7,7 +7,7 @@ use esker_cache::recover::{Base, Options, Plan, RecoveryPoint};
 use esker_cache::store::CredentialsKey;
 use esker_cache::{Error, Store};
 use esker_cache_core::point::PointName;
-use esker_metadata_core::{Change, ClusterRecord, RECOVERY_POINT_VERSION, State};
+use esker_metadata_core::{Change, ClusterRecord, State, feature};
 use serde_json::{Value, json};
 
 use super::seen;
@@ -114,7 +114,7 @@ impl<'a> Source<'a> {
             Some(point) if !is_stale(&point.name, plan.backup.incarnation, plan.taken.0) => point.point.secured,
             point => has_rules || point.is_some_and(|point| point.point.secured),
         };
-        let is_enforced = cluster.version >= RECOVERY_POINT_VERSION || self.args.read_only;
+        let is_enforced = cluster.version >= feature::RECOVERY_POINTS || self.args.read_only;
         if is_enforced {
             rows.push(Change::Cluster(Arc::new(ClusterRecord { was_secured, ..ClusterRecord::clone(&cluster) })));
         }
