@@ -11,27 +11,15 @@ use crate::feature;
 use crate::records::{BrokerRecord, CLUSTER_WIDE, KeptSetting, TopicDefaults, TopicSettings};
 use crate::reply::Reject;
 use crate::settings::{
-    LOCAL_RETENTION, MESSAGE_BYTES, RETENTION, SEGMENT_BYTES, SEGMENT_MS, SettingValue, Source, Synonym,
-    compression_name, compression_type, invalid, number, timestamp_name, timestamp_type,
+    INT_MAX, LOCAL_RETENTION, MESSAGE_BYTES, RETENTION, SEGMENT_BYTES, SEGMENT_MS, SettingValue, Source, Synonym,
+    TOPIC_CONFIGS, TopicConfig, compression_name, compression_type, invalid, number, timestamp_name, timestamp_type,
+    topic_config,
 };
 use crate::trash::UNDELETE_MS;
 
-/// Settings of topics, and what Kafka calls the brokers' defaults of them; of several the first that is set holds.
-const DEFAULTS: [(&str, &[&str]); 8] = [
-    ("compression.type", &["compression.type"]),
-    ("local.retention.ms", &["log.local.retention.ms"]),
-    ("max.message.bytes", &["message.max.bytes"]),
-    ("message.timestamp.type", &["log.message.timestamp.type"]),
-    ("retention.bytes", &["log.retention.bytes"]),
-    ("retention.ms", &["log.retention.ms", "log.retention.minutes", "log.retention.hours"]),
-    ("segment.bytes", &["log.segment.bytes"]),
-    ("segment.ms", &["log.roll.ms", "log.roll.hours"]),
-];
-/// What the same defaults are in other units when nothing is set.
+/// What the defaults of topics are in other units when nothing is set.
 const OTHER_UNITS: [(&str, &str); 3] =
     [("log.retention.hours", "-1"), ("log.retention.minutes", "-1"), ("log.roll.hours", "1")];
-/// Kafka's numbers of these are of 32 bits.
-const INT_MAX: i64 = i32::MAX as i64;
 
 /// A setting that is kept and shown and changes nothing, with Kafka's default and bounds, both inclusive.
 struct Kept {
@@ -54,9 +42,16 @@ const KEPT: [Kept; 10] = [
     Kept { name: "sasl.kerberos.min.time.before.relogin", default: 60_000, bounds: (0, i64::MAX) },
 ];
 
-/// True for settings that clusters of versions before [`feature::KAFKA_CONFIGS`](feature::KAFKA_CONFIGS) do not know.
-pub(crate) fn is_since(name: &str) -> bool {
-    name.ends_with(".replication.throttled.rate") || name == "replica.alter.log.dirs.io.max.bytes.per.second"
+/// The `cluster.version` that a change of a broker config requires.
+pub(crate) fn version_for(change: &Setting) -> u32 {
+    match change.name.as_str() {
+        UNDELETE_MS => feature::TOPIC_UNDELETE,
+        RECORDS_UNDELETE_MS => feature::CHECKED_DELETION,
+        "follower.replication.throttled.rate"
+        | "leader.replication.throttled.rate"
+        | "replica.alter.log.dirs.io.max.bytes.per.second" => feature::KAFKA_CONFIGS,
+        _ => feature::BROKER_CONFIGS,
+    }
 }
 
 impl BrokerRecord {
@@ -124,12 +119,17 @@ pub fn describe(cluster: Option<&BrokerRecord>, own: Option<&BrokerRecord>, quor
 }
 
 /// What brokers call the defaults of a topic's setting, the one that holds before others first. Empty: there is none.
-pub(crate) fn names(setting: &str) -> &'static [&'static str] {
-    DEFAULTS.iter().find(|(of, _)| *of == setting).map_or(&[], |(_, names)| names)
+fn names(setting: &str) -> &'static [&'static str] {
+    topic_config(setting).map_or(&[], |config| config.cluster_defaults)
+}
+
+/// The topic config whose default this broker config sets.
+pub fn default_of(name: &str) -> Option<&'static TopicConfig> {
+    TOPIC_CONFIGS.iter().find(|config| config.cluster_defaults.contains(&name))
 }
 
 fn is_default_of_topics(name: &str) -> bool {
-    name == UNDELETE_MS || name == RECORDS_UNDELETE_MS || DEFAULTS.iter().any(|(_, names)| names.contains(&name))
+    name == UNDELETE_MS || name == RECORDS_UNDELETE_MS || default_of(name).is_some()
 }
 
 impl TopicDefaults {
@@ -143,6 +143,15 @@ impl TopicDefaults {
     /// Milliseconds.
     pub(crate) fn roll(&self) -> Option<u64> {
         self.roll_ms.or(self.roll_hours.map(|hours| hours.saturating_mul(3_600_000)))
+    }
+
+    /// The cluster-wide default of a topic config, in that config's unit.
+    pub(crate) fn value(&self, config: &TopicConfig) -> Option<String> {
+        match *config.cluster_defaults.first()? {
+            "log.retention.ms" => self.retention().map(|ms| ms.to_string()),
+            "log.roll.ms" => self.roll().map(|ms| ms.to_string()),
+            name => self.chosen(name),
+        }
     }
 
     /// What is set of the defaults of a topic's setting, the one that holds first.
@@ -296,7 +305,7 @@ mod tests {
         assert_eq!(shown(&all, Some(&one), RELOGIN), ("58000".to_owned(), Source::Broker));
         assert_eq!(shown(&all, Some(&one), "num.io.threads"), ("4".to_owned(), Source::Cluster));
         assert_eq!(shown(&all, None, RELOGIN), ("1".to_owned(), Source::Cluster));
-        for (name, names) in DEFAULTS {
+        for &TopicConfig { name, cluster_defaults: names, .. } in TOPIC_CONFIGS {
             for broker_name in names {
                 let reject = one.with(&changes(&[(broker_name, Some("5"))])).expect_err(name);
                 assert!(reject.reason.contains("--entity-default"), "{}", reject.reason);

@@ -1,24 +1,31 @@
-//! Topic settings by Kafka's names: reading, checking, and showing them. The built-in defaults are here and nowhere else;
-//! those that an operator chose for all topics come from [`crate::broker_settings`].
+//! Topic configs: their [table](TOPIC_CONFIGS), changes to them, and their effective values. Cluster-wide defaults come
+//! from [`crate::broker_settings`].
 
 mod cleanup;
 mod compaction;
+mod config;
+mod describe;
 pub mod forwarding;
-pub(crate) mod kept;
-mod shown;
+mod quorum;
+mod table;
+pub(crate) mod text;
 
 use std::collections::BTreeSet;
+use std::str::FromStr;
 
 use esker_types::{ErrorCode, Quorum};
 
+use self::config::Storage;
 use crate::command::Setting;
-use crate::feature;
 use crate::records::{CleanupPolicy, CompressionType, TimestampType, TopicDefaults, TopicSettings};
 use crate::reply::Reject;
 use crate::wire::Chosen;
 
 pub use compaction::Compaction;
-pub use shown::{SettingValue, Source, Synonym};
+pub use config::{ConfigType, Mirrored, TopicConfig};
+pub use describe::{SettingValue, Source, Synonym};
+pub use quorum::ack_for;
+pub use table::{TOPIC_CONFIGS, topic_config};
 
 /// Records are kept for ever.
 pub const RETENTION_MS_DEFAULT: i64 = -1;
@@ -28,7 +35,7 @@ pub const MAX_MESSAGE_BYTES_DEFAULT: u32 = 1_048_588;
 /// As much as consumers of Kafka take in one answer (`fetch.max.bytes`). What is larger would keep a bookie's disk from all others
 /// for so long that writers take the bookie for dead.
 pub const MAX_MESSAGE_BYTES_MAX: u32 = 50 << 20;
-/// Nodes of versions before [`feature::KAFKA_CONFIGS`] take no more.
+/// Nodes of versions before [`crate::feature::KAFKA_CONFIGS`] take no more.
 pub(crate) const MAX_MESSAGE_BYTES_ONCE: u32 = (8 << 20) - 4096;
 /// Clocks of clients may be ahead by this much, milliseconds; later records are refused, because log time follows them.
 pub const TIMESTAMP_AFTER_MAX_MS: i64 = 3_600_000;
@@ -41,10 +48,9 @@ pub(crate) const SEGMENT_MS: (i64, i64) = (1, i64::MAX);
 pub(crate) const MESSAGE_BYTES: (i64, i64) = (1, MAX_MESSAGE_BYTES_MAX as i64);
 /// -2 = as long as `retention.ms` says.
 pub(crate) const LOCAL_RETENTION: (i64, i64) = (-2, i64::MAX);
-/// Kafka's defaults of what is only kept.
-const DELETE_RETENTION_MS_SHOWN: i64 = 86_400_000;
-const FLUSH_MS_SHOWN: i64 = i64::MAX;
-const TIMESTAMP_AFTER: &str = "message.timestamp.after.max.ms";
+/// The limit of configs that have 32 bits in Kafka.
+pub(crate) const INT_MAX: i64 = i32::MAX as i64;
+const DELETE_RETENTION_MS_DEFAULT: i64 = 86_400_000;
 /// By Kafka's names.
 const COMPRESSION_TYPES: [(&str, CompressionType); 6] = [
     ("producer", CompressionType::Producer),
@@ -54,9 +60,8 @@ const COMPRESSION_TYPES: [(&str, CompressionType); 6] = [
     ("lz4", CompressionType::Lz4),
     ("zstd", CompressionType::Zstd),
 ];
-/// Upper ends of what the owner chooses by itself when the topic does not say.
+/// Upper end of what the owner chooses by itself when the topic does not say.
 const SEGMENT_BYTES_SHOWN: u64 = 1 << 30;
-const SEGMENT_MS_SHOWN: u64 = 3_600_000;
 
 /// Settings with all defaults filled in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,9 +143,22 @@ impl TopicSettings {
         }
     }
 
+    /// The override or the default of a config that is stored as text. None if there is no such config of this type.
+    pub fn value<T: FromStr>(&self, name: &str) -> Option<T> {
+        match text::get(&self.kept, name) {
+            Some(text) => text.parse().ok(),
+            None => topic_config(name)
+                .filter(|config| !matches!(config.storage, Storage::Field { .. }))?
+                .default
+                .fixed()?
+                .parse()
+                .ok(),
+        }
+    }
+
     /// `message.timestamp.before.max.ms`. None: records of any age are accepted.
     pub fn timestamp_before_max_ms(&self) -> Option<i64> {
-        kept::chosen(&self.kept, kept::TIMESTAMP_BEFORE)?.parse().ok().filter(|ms| *ms < i64::MAX)
+        self.value("message.timestamp.before.max.ms").filter(|ms| *ms < i64::MAX)
     }
 
     /// Milliseconds and bytes that are kept, whether anything is deleted or not.
@@ -153,96 +171,40 @@ impl TopicSettings {
 
     /// These settings with `changes` made, or the first reason why not. All or nothing.
     pub fn with(&self, changes: &[Setting], cluster: Quorum) -> Result<Self, Reject> {
-        let mut new = self.clone();
-        let mut asked = Asked::default();
+        let mut draft = Draft { topic: self.clone(), quorum: quorum::Requested::default(), cluster };
         let mut seen = BTreeSet::new();
         for change in changes {
             if !seen.insert(change.name.as_str()) {
                 return Err(invalid(format!("{} is set twice", change.name)));
             }
-            set(&mut new, &mut asked, change, cluster)?;
+            let config = topic_config(&change.name).ok_or_else(|| {
+                invalid(format!("unknown topic config {:?}", change.name.chars().take(64).collect::<String>()))
+            })?;
+            config.set(&mut draft, change.value.as_deref())?;
         }
-        new.quorum = asked.quorum(self.quorum, cluster)?;
+        let new = Self { quorum: draft.quorum.resolve(self.quorum, cluster)?, ..draft.topic };
         let ack = new.quorum.ack;
         if let Some(min) = new.min_insync_replicas.filter(|min| *min > ack) {
             let why = format!("min.insync.replicas {min} is over the ack quorum {ack}: set esker.ack.quorum to that");
             return Err(invalid(why));
         }
-        if new.offload == Some(false) && kept::chosen(&new.kept, kept::REMOTE_STORAGE) == Some("true") {
+        if new.offload == Some(false) && text::get(&new.kept, "remote.storage.enable") == Some("true") {
             return Err(invalid("remote.storage.enable=true needs esker.offload=true".to_owned()));
         }
         Ok(new)
     }
 }
 
-/// Quorum settings are judged together, whatever their order.
-#[derive(Default)]
-struct Asked {
-    write: Option<u8>,
-    ack: Option<u8>,
+/// A topic's configs while a change is applied.
+struct Draft {
+    topic: TopicSettings,
+    quorum: quorum::Requested,
+    cluster: Quorum,
 }
 
-impl Asked {
-    fn quorum(&self, old: Quorum, cluster: Quorum) -> Result<Quorum, Reject> {
-        let write = self.write.unwrap_or(old.write);
-        let ack = match (self.ack, self.write) {
-            (Some(ack), _) => ack,
-            (None, Some(write)) if write != old.write => ack_for(write, cluster),
-            (None, _) => old.ack,
-        };
-        let quorum = Quorum { write, ack };
-        match quorum.is_valid() {
-            true => Ok(quorum),
-            false => Err(invalid(format!(
-                "esker.ack.quorum {ack} of esker.write.quorum {write}: needs 1 <= ack <= write <= {}",
-                Quorum::WRITE_MAX
-            ))),
-        }
-    }
-}
-
-/// The ack quorum of a write quorum that was asked for alone: the cluster's choice, else a majority.
-pub fn ack_for(write: u8, cluster: Quorum) -> u8 {
-    if write == cluster.write { cluster.ack } else { write / 2 + 1 }
-}
-
-fn set(new: &mut TopicSettings, asked: &mut Asked, change: &Setting, cluster: Quorum) -> Result<(), Reject> {
-    let name = change.name.as_str();
-    let value = change.value.as_deref();
-    match name {
-        "retention.ms" => new.retention_ms = number(name, value, RETENTION)?,
-        "retention.bytes" => new.retention_bytes = number(name, value, RETENTION)?,
-        "segment.bytes" => new.segment_bytes = number(name, value, SEGMENT_BYTES)?,
-        "segment.ms" => new.segment_ms = number(name, value, SEGMENT_MS)?,
-        "max.message.bytes" => new.max_message_bytes = number(name, value, MESSAGE_BYTES)?,
-        "local.retention.ms" => new.local_retention_ms = number(name, value, LOCAL_RETENTION)?,
-        "message.timestamp.type" => new.timestamp_type = timestamp_type(name, value)?,
-        "esker.offload" => new.offload = boolean(name, value)?,
-        crate::trash::PROTECTION => new.deletion_protection = boolean(name, value)?,
-        crate::deletion::RECORDS_UNDELETE_MS => new.records_undelete_ms = number(name, value, (0, i64::MAX))?,
-        "cleanup.policy" => new.cleanup_policy = Chosen(value.map(cleanup::parse).transpose()?),
-        "compression.type" => new.compression_type = compression_type(name, value)?,
-        "delete.retention.ms" => new.delete_retention_ms = number(name, value, (0, i64::MAX))?,
-        "flush.ms" => new.flush_ms = number(name, value, (0, i64::MAX))?,
-        "esker.write.quorum" => asked.write = Some(quorum_part(name, value)?.unwrap_or(cluster.write)),
-        "esker.ack.quorum" => asked.ack = Some(quorum_part(name, value)?.unwrap_or(cluster.ack)),
-        "min.insync.replicas" => new.min_insync_replicas = quorum_part(name, value)?,
-        TIMESTAMP_AFTER => new.timestamp_after_max_ms = number(name, value, (0, TIMESTAMP_AFTER_MAX_MS))?,
-        _ if forwarding::is_setting(name) => kept::put(&mut new.kept, name, forwarding::parse(name, value)?),
-        _ => match kept::find(name) {
-            Some(kept) => kept::put(&mut new.kept, name, value.map(|value| kept.parse(value)).transpose()?),
-            None => {
-                let name: String = name.chars().take(64).collect();
-                return Err(invalid(format!("unknown topic config {name:?}")));
-            }
-        },
-    }
-    Ok(())
-}
-
-/// True for settings that clusters of versions before [`feature::KAFKA_CONFIGS`] do not know.
-pub(crate) fn is_since(name: &str) -> bool {
-    name == TIMESTAMP_AFTER || kept::find(name).is_some()
+/// The `cluster.version` that a change of a topic config requires.
+pub(crate) fn version_for(change: &Setting) -> u32 {
+    topic_config(&change.name).map_or(0, |config| config.version_for(change.value.as_deref()))
 }
 
 pub(crate) fn timestamp_name(kind: TimestampType) -> &'static str {
@@ -288,10 +250,6 @@ pub(crate) fn number<T: TryFrom<i64>>(
 
 fn boolean(name: &str, value: Option<&str>) -> Result<Option<bool>, Reject> {
     value.map(|text| text.parse().map_err(|_| not_one_of(name, text, "true or false"))).transpose()
-}
-
-fn quorum_part(name: &str, value: Option<&str>) -> Result<Option<u8>, Reject> {
-    number(name, value, (1, i64::from(Quorum::WRITE_MAX)))
 }
 
 fn not_one_of(name: &str, value: &str, wanted: &str) -> Reject {

@@ -80,10 +80,6 @@ impl PurgeReason {
     }
 }
 
-pub(crate) fn is_setting(name: &str) -> bool {
-    name == UNDELETE_MS || name == PROTECTION
-}
-
 impl TopicRecord {
     /// None: the topic is not deleted.
     pub fn purge(&self) -> Option<PurgeTopic> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use esker_client::MirrorWriter;
+use esker_metadata_core::settings::{Mirrored, topic_config};
 
 use crate::error::{Error, Result};
 use crate::names::Names;
@@ -12,13 +13,9 @@ pub const FORWARD_TO: &str = "esker.forward.to";
 const CHECK_TOPIC: &str = "esker.check.topic";
 const UNDELETE: &str = "esker.records.undelete.ms";
 pub const RETENTION: [&str; 2] = ["retention.bytes", "retention.ms"];
-/// Starts of keys about replication, tiering and each cluster's own operation.
-const LOCAL: [&str; 13] = [
+/// Prefixes of other brokers' configs about replication, tiering and their own operation.
+const LOCAL: [&str; 9] = [
     "confluent.",
-    "esker.ack.quorum",
-    "esker.deletion.protection",
-    "esker.offload",
-    "esker.write.quorum",
     "follower.",
     "leader.",
     "local.retention.",
@@ -51,30 +48,12 @@ pub struct Plan {
     pub other: Changes,
 }
 
-enum Kind {
-    Retention,
-    Compaction,
-    /// Set on every mirror topic, so that the target's cluster-wide defaults do not matter.
-    Always,
-    /// Set if the effective values differ.
-    IfDifferent,
-    Timer,
-    /// Set while the source topic overrides it.
-    Override,
-}
-
-fn kind(key: &str) -> Option<Kind> {
-    Some(match key {
-        "cleanup.policy" | "retention.bytes" | "retention.ms" => Kind::Retention,
-        "delete.retention.ms" | "max.compaction.lag.ms" | "min.cleanable.dirty.ratio" | "min.compaction.lag.ms" => {
-            Kind::Compaction
-        }
-        "max.message.bytes" | "message.timestamp.type" => Kind::Always,
-        "compression.type" | "message.timestamp.after.max.ms" => Kind::IfDifferent,
-        FORWARD_TO | CHECK_TOPIC | "esker.forward.delays.ms" => Kind::Timer,
-        _ if LOCAL.iter().any(|start| key.starts_with(start)) => return None,
-        _ => Kind::Override,
-    })
+fn mirrored(key: &str) -> Mirrored {
+    match topic_config(key) {
+        Some(config) => config.mirrored,
+        None if LOCAL.iter().any(|start| key.starts_with(start)) => Mirrored::Never,
+        None => Mirrored::IfOverridden,
+    }
 }
 
 /// The topics to which a timer topic writes, by their names at the source.
@@ -92,17 +71,17 @@ impl Plan {
         }
         let has_targets = forwarding_targets(source).all(|name| names.has_topic(name));
         for (key, (value, is_override)) in &source.0 {
-            let (changes, is_followed, is_required) = match kind(key) {
-                None => continue,
-                Some(Kind::Retention | Kind::Compaction) if archive => continue,
-                Some(_) if archive && key == UNDELETE => continue,
-                Some(Kind::Timer) if !has_targets => continue,
-                Some(Kind::Retention) => (&mut plan.deleting, true, true),
-                Some(Kind::Compaction) if source.is_compacted() => (&mut plan.deleting, true, true),
-                Some(Kind::Compaction | Kind::IfDifferent) => (&mut plan.other, current.is_some(), false),
-                Some(Kind::Always) => (&mut plan.other, true, false),
-                Some(Kind::Timer) => (&mut plan.timers, false, false),
-                Some(Kind::Override) => (&mut plan.other, false, false),
+            let (changes, is_followed, is_required) = match mirrored(key) {
+                Mirrored::Never => continue,
+                Mirrored::Retention | Mirrored::Compaction if archive => continue,
+                _ if archive && key == UNDELETE => continue,
+                Mirrored::Timer if !has_targets => continue,
+                Mirrored::Retention => (&mut plan.deleting, true, true),
+                Mirrored::Compaction if source.is_compacted() => (&mut plan.deleting, true, true),
+                Mirrored::Compaction | Mirrored::IfDifferent => (&mut plan.other, current.is_some(), false),
+                Mirrored::Always => (&mut plan.other, true, false),
+                Mirrored::Timer => (&mut plan.timers, false, false),
+                Mirrored::IfOverridden => (&mut plan.other, false, false),
             };
             let value = match value {
                 Some(value) => on_target(key, value, names),

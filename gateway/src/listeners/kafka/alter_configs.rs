@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use esker_kafka::{alter_configs, bounded, code, incremental_alter_configs};
 use esker_metadata_core::Setting;
+use esker_metadata_core::settings::ConfigType;
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
@@ -90,7 +91,7 @@ pub async fn change(
             _ => Vec::new(),
         };
         let settings = resource.configs.into_iter().map(|config| {
-            let is_list = documentation::of(&config.name).0 == documentation::Type::List;
+            let is_list = documentation::of(&config.name).0 == ConfigType::List;
             let value = match (config.config_operation, config.value) {
                 (SET, Some(value)) => Some(value),
                 (DELETE, _) => None,

@@ -19,7 +19,7 @@ impl Tx<'_> {
         }
         let nothing = BrokerRecord::new(c.gateway);
         let old = self.state.broker(c.gateway).map_or_else(|| nothing.clone(), |row| BrokerRecord::clone(row));
-        self.knows(&c.settings, broker_settings::is_since)?;
+        self.require_versions(&c.settings, broker_settings::version_for)?;
         let new = old.with(&c.settings)?;
         self.takes(new.defaults.message_max_bytes)?;
         if !c.validate_only && new != old {

@@ -33,7 +33,6 @@ pub use topic::is_reserved;
 use crate::bucket::{ahead_message, is_allowed_while_ahead};
 use crate::change::{Change, Delta};
 use crate::command::{Command, Setting};
-use crate::deletion::RECORDS_UNDELETE_MS;
 use crate::records::{ClusterRecord, PartitionRecord};
 use crate::reply::{CommandResult, Reject, Reply};
 use crate::state::State;
@@ -169,22 +168,9 @@ impl Tx<'_> {
         Err(Reject::new(ErrorCode::NewerVersion, reason))
     }
 
-    /// The same for settings, those that are new since.
-    fn knows(&self, settings: &[Setting], is_new: fn(&str) -> bool) -> Result<(), Reject> {
-        if let Some(setting) = settings.iter().find(|setting| crate::trash::is_setting(&setting.name)) {
-            self.since(feature::TOPIC_UNDELETE, &format!("{} needs", setting.name))?;
-        }
-        if let Some(setting) = settings.iter().find(|setting| settings::forwarding::is_setting(&setting.name)) {
-            self.since(feature::QUEUES, &format!("{} needs", setting.name))?;
-        }
-        if settings.iter().any(|setting| setting.name == RECORDS_UNDELETE_MS) {
-            self.since(feature::CHECKED_DELETION, &format!("{RECORDS_UNDELETE_MS} needs"))?;
-        }
-        if let Some(setting) = settings.iter().find(|setting| settings::kept::needs_version_12(setting)) {
-            self.since(feature::KAFKA_4_4_CONFIGS, &format!("{} needs", setting.name))?;
-        }
-        let new = settings.iter().find(|setting| is_new(&setting.name));
-        new.map_or(Ok(()), |setting| self.since(feature::KAFKA_CONFIGS, &format!("{} needs", setting.name)))
+    /// The same for changes of configs.
+    fn require_versions(&self, changes: &[Setting], version_for: fn(&Setting) -> u32) -> Result<(), Reject> {
+        changes.iter().try_for_each(|change| self.since(version_for(change), &format!("{} needs", change.name)))
     }
 
     /// The same for the largest batch.

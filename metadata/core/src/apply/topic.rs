@@ -18,7 +18,7 @@ use crate::{feature, settings};
 impl Tx<'_> {
     pub(super) fn create_topic(&mut self, c: &CreateTopic) -> CommandResult {
         self.check_name(&c.name, c.internal)?;
-        self.knows(&c.settings, settings::is_since)?;
+        self.require_versions(&c.settings, settings::version_for)?;
         if c.id.is_nil() {
             return Err(Reject::new(ErrorCode::InvalidRequest, "a topic needs an id"));
         }
@@ -67,7 +67,7 @@ impl Tx<'_> {
     pub(super) fn alter_topic(&mut self, c: &AlterTopic) -> CommandResult {
         let mut topic = self.topic(c.topic)?;
         let cluster = self.cluster();
-        self.knows(&c.settings, settings::is_since)?;
+        self.require_versions(&c.settings, settings::version_for)?;
         let mut settings = remembered(topic.settings.with(&c.settings, cluster.quorum)?, &cluster);
         self.takes(settings.max_message_bytes)?;
         self.cleans(&settings)?;

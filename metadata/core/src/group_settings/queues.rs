@@ -5,7 +5,7 @@ use crate::queues::{Forwarder, SubscriptionKind};
 use crate::records::GroupSettings;
 use crate::reply::Reject;
 use crate::settings::forwarding::{self, FORWARDER};
-use crate::settings::kept;
+use crate::settings::text;
 
 pub const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -85,7 +85,7 @@ impl GroupSettings {
     pub fn queue_settings(&self, kind: SubscriptionKind) -> impl Iterator<Item = QueueSetting<'_>> {
         ALL.into_iter().map(move |(name, _, share, native)| QueueSetting {
             name,
-            own: kept::chosen(&self.queues, name),
+            own: text::get(&self.queues, name),
             default: if kind == SubscriptionKind::Share { share } else { native },
         })
     }
@@ -107,16 +107,16 @@ impl GroupSettings {
 
     /// The principal that set `errors.deadletterqueue.topic.name`.
     pub fn forwarder(&self) -> Option<Forwarder> {
-        kept::chosen(&self.queues, FORWARDER).and_then(Forwarder::parse)
+        text::get(&self.queues, FORWARDER).and_then(Forwarder::parse)
     }
 
     pub(super) fn set_queue(&mut self, name: &str, value: Option<&str>) -> Result<(), Reject> {
         let value = match (ALL.iter().find(|(known, ..)| *known == name), value) {
             (Some((_, takes, ..)), Some(value)) => parse(name, *takes, value.trim())?,
             (Some(_), None) => None,
-            (None, value) => forwarding::parse(name, value)?,
+            (None, value) => forwarding::PRINCIPAL.parse_unless_empty(name, value)?,
         };
-        kept::put(&mut self.queues, name, value);
+        text::put(&mut self.queues, name, value);
         Ok(())
     }
 

@@ -79,7 +79,7 @@ crate::messages! {
         92 compacted_since: Option<WallMs> = [int64, optional],
     }
 
-    /// A setting that Kafka's tools may set and that changes nothing here.
+    /// A config that is stored by name.
     pub struct KeptText {
         1 name: String = [string],
         2 value: String = [string],

@@ -3,6 +3,7 @@
 use super::not_one_of;
 use crate::records::CleanupPolicy;
 use crate::reply::Reject;
+use crate::wire::Chosen;
 
 pub(super) fn name(policy: CleanupPolicy) -> &'static str {
     match policy {
@@ -13,7 +14,11 @@ pub(super) fn name(policy: CleanupPolicy) -> &'static str {
     }
 }
 
-pub(super) fn parse(text: &str) -> Result<CleanupPolicy, Reject> {
+pub(super) fn choice(_name: &str, value: Option<&str>) -> Result<Chosen<CleanupPolicy>, Reject> {
+    value.map(parse).transpose().map(Chosen)
+}
+
+fn parse(text: &str) -> Result<CleanupPolicy, Reject> {
     if text.trim().is_empty() {
         return Ok(CleanupPolicy::Keep);
     }

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use super::{DELETE_RETENTION_MS_SHOWN, SEGMENT_BYTES_SHOWN, invalid, kept};
+use super::{DELETE_RETENTION_MS_DEFAULT, SEGMENT_BYTES_SHOWN, invalid};
 use crate::records::{CleanupPolicy, TopicSettings};
 use crate::reply::Reject;
 
@@ -35,7 +35,7 @@ impl TopicSettings {
             dirty_ppm: (ratio * PPM) as u32,
             min_lag_ms: self.number("min.compaction.lag.ms"),
             max_lag_ms: self.number("max.compaction.lag.ms"),
-            tombstones_ms: self.delete_retention_ms.unwrap_or(DELETE_RETENTION_MS_SHOWN),
+            tombstones_ms: self.delete_retention_ms.unwrap_or(DELETE_RETENTION_MS_DEFAULT),
             segment_bytes: self.segment_bytes.unwrap_or(SEGMENT_BYTES_SHOWN),
         })
     }
@@ -52,9 +52,7 @@ impl TopicSettings {
     }
 
     fn number<T: FromStr + Default>(&self, name: &str) -> T {
-        let default = kept::find(name).map(|kept| kept.default);
-        let text = kept::chosen(&self.kept, name).or(default);
-        text.and_then(|text| text.parse().ok()).unwrap_or_default()
+        self.value(name).unwrap_or_default()
     }
 }
 

@@ -1,11 +1,9 @@
-//! Configs of timer topics and dead-letter topics. They are stored as text, beside the kept ones.
+//! Configs of timer topics and dead-letter topics.
 
-use super::shown::{SettingValue, Source, Synonym};
-use super::{boolean, kept, not_one_of};
+use super::text::{self, Accepts};
 use crate::apply::{TOPIC_NAME_MAX, is_reserved};
 use crate::queues::Forwarder;
 use crate::records::TopicSettings;
-use crate::reply::Reject;
 
 pub const FORWARD_TO: &str = "esker.forward.to";
 pub const FORWARD_DELAYS: &str = "esker.forward.delays.ms";
@@ -14,9 +12,11 @@ pub const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
 /// A [`Forwarder`], of a topic or of a group. Gateways add it to a change of the configs that forward, and reject it from clients.
 pub const FORWARDER: &str = "esker.forward.principal";
 
-/// With their defaults.
-const SHOWN: [(&str, &str); 4] =
-    [(DEAD_LETTERS_ENABLE, "false"), (CHECK_TOPIC, ""), (FORWARD_DELAYS, ""), (FORWARD_TO, "")];
+pub(super) const TARGET: Accepts = Accepts::If(is_target, "the name of a topic that is not internal");
+pub(super) const DELAYS: Accepts =
+    Accepts::If(|text| delays(text).is_some(), "1 to 64 delays in milliseconds, separated by commas");
+pub(crate) const PRINCIPAL: Accepts =
+    Accepts::If(|text| text.len() <= FORWARDER_BYTES_MAX && Forwarder::parse(text).is_some(), "a principal");
 const DELAYS_MAX: usize = 64;
 const FORWARDER_BYTES_MAX: usize = 2_048;
 
@@ -33,7 +33,7 @@ pub struct Forwarding {
 impl TopicSettings {
     /// None: this is not a timer topic.
     pub fn forwarding(&self) -> Option<Forwarding> {
-        let chosen = |name| kept::chosen(&self.kept, name);
+        let chosen = |name| text::get(&self.kept, name);
         Some(Forwarding {
             to: chosen(FORWARD_TO)?.to_owned(),
             delays_ms: chosen(FORWARD_DELAYS).and_then(delays).unwrap_or_default(),
@@ -43,32 +43,8 @@ impl TopicSettings {
     }
 
     pub fn takes_dead_letters(&self) -> bool {
-        kept::chosen(&self.kept, DEAD_LETTERS_ENABLE) == Some("true")
+        text::get(&self.kept, DEAD_LETTERS_ENABLE) == Some("true")
     }
-
-    pub(super) fn describe_forwarding(&self) -> impl Iterator<Item = SettingValue> {
-        SHOWN.into_iter().map(|(name, default)| {
-            let synonym = |value: &str, source| Synonym { name, value: value.to_owned(), source };
-            let own = kept::chosen(&self.kept, name).map(|value| synonym(value, Source::Topic));
-            SettingValue::of(name, own, synonym(default, Source::Default))
-        })
-    }
-}
-
-pub(crate) fn is_setting(name: &str) -> bool {
-    name == FORWARDER || SHOWN.iter().any(|(shown, _)| *shown == name)
-}
-
-/// The value as it is stored. An empty one restores the default.
-pub(crate) fn parse(name: &str, value: Option<&str>) -> Result<Option<String>, Reject> {
-    let Some(text) = value.map(str::trim).filter(|text| !text.is_empty()) else { return Ok(None) };
-    let (is_valid, wanted) = match name {
-        DEAD_LETTERS_ENABLE => return Ok(boolean(name, Some(&text.to_ascii_lowercase()))?.map(|is| is.to_string())),
-        FORWARD_DELAYS => (delays(text).is_some(), "1 to 64 delays in milliseconds, separated by commas"),
-        FORWARDER => (text.len() <= FORWARDER_BYTES_MAX && Forwarder::parse(text).is_some(), "a principal"),
-        _ => (is_target(text), "the name of a topic that is not internal"),
-    };
-    is_valid.then(|| Some(text.to_owned())).ok_or_else(|| not_one_of(name, text, wanted))
 }
 
 /// Whether records can be forwarded to a topic of this name.
