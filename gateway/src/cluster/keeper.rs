@@ -10,11 +10,10 @@ use esker_gateway_core::partition::Settings;
 use esker_metadata_client::{MetadataStore, NewsEvent, ProposeError, SessionKeeper, View};
 use esker_metadata_core::settings::{Compaction, EffectiveSettings};
 use esker_metadata_core::{
-    Answer, CLUSTER_WIDE, Change, ClusterQuery, Command, CompressionType, Delta, GatewayAddresses, NodeRef,
-    OpenSession, Query, RegisterGateway, Reply, State, TimestampType, VERSION_MAX,
+    Answer, CLUSTER_WIDE, Change, ClusterQuery, Command, Delta, GatewayAddresses, NodeRef, OpenSession, Query,
+    RegisterGateway, Reply, State, VERSION_MAX,
 };
 use esker_types::{BootId, ErrorCode, GatewayId, PartitionId, SessionId, Zones};
-use esker_wire::batch::Compression;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -275,29 +274,8 @@ fn partition_news(state: &State, partition: PartitionId) -> Option<PartitionNews
         revision: state.revision(),
         info,
         settings: settings_of(&effective, topic.settings.compaction()),
-        rules: BatchRules {
-            bytes_max: effective.max_message_bytes,
-            append_time: effective.timestamp_type == TimestampType::LogAppendTime,
-            ahead_ms_max: effective.timestamp_after_max_ms,
-            age_ms_max: topic.settings.timestamp_before_max_ms(),
-            compression: compression_of(effective.compression_type),
-            keyed: effective.cleanup_policy.compacts(),
-            timers: topic.settings.forwarding().is_some(),
-            deleted: topic.trashed.is_some(),
-        },
+        rules: BatchRules::of(topic, &effective),
     })
-}
-
-/// None: as producers send it.
-fn compression_of(chosen: CompressionType) -> Option<Compression> {
-    match chosen {
-        CompressionType::Producer => None,
-        CompressionType::Uncompressed => Some(Compression::None),
-        CompressionType::Gzip => Some(Compression::Gzip),
-        CompressionType::Snappy => Some(Compression::Snappy),
-        CompressionType::Lz4 => Some(Compression::Lz4),
-        CompressionType::Zstd => Some(Compression::Zstd),
-    }
 }
 
 fn settings_of(effective: &EffectiveSettings, compaction: Option<Compaction>) -> Settings {

@@ -133,7 +133,7 @@ fn config(setting: Shown, include_synonyms: bool, include_documentation: bool) -
         is_sensitive: false,
         synonyms: if include_synonyms { setting.synonyms } else { Vec::new() },
         config_type: kind as i8,
-        documentation: include_documentation.then(|| text.to_owned()),
+        documentation: include_documentation.then_some(text),
         value: Some(setting.value),
     }
 }

@@ -1,3 +1,5 @@
+use esker_metadata_core::settings::EffectiveSettings;
+use esker_metadata_core::{CompressionType, TimestampType, TopicRecord};
 use esker_wire::batch::Compression;
 
 /// What a topic's settings ask of record batches. Changes while streams are open.
@@ -19,4 +21,31 @@ pub struct BatchRules {
     pub timers: bool,
     /// The topic is deleted and in its grace period.
     pub deleted: bool,
+}
+
+impl BatchRules {
+    pub fn of(topic: &TopicRecord, effective: &EffectiveSettings) -> Self {
+        Self {
+            bytes_max: effective.max_message_bytes,
+            append_time: effective.timestamp_type == TimestampType::LogAppendTime,
+            ahead_ms_max: effective.timestamp_after_max_ms,
+            age_ms_max: topic.settings.timestamp_before_max_ms(),
+            compression: compression_of(effective.compression_type),
+            keyed: effective.cleanup_policy.compacts(),
+            timers: topic.settings.forwarding().is_some(),
+            deleted: topic.trashed.is_some(),
+        }
+    }
+}
+
+/// None: as producers send it.
+fn compression_of(chosen: CompressionType) -> Option<Compression> {
+    match chosen {
+        CompressionType::Producer => None,
+        CompressionType::Uncompressed => Some(Compression::None),
+        CompressionType::Gzip => Some(Compression::Gzip),
+        CompressionType::Snappy => Some(Compression::Snappy),
+        CompressionType::Lz4 => Some(Compression::Lz4),
+        CompressionType::Zstd => Some(Compression::Zstd),
+    }
 }
