@@ -1,6 +1,7 @@
-//! The APIs that are served, and who answers each.
+//! The APIs that are served, and the handler of each.
 
 use esker_kafka::{Api, Request, Response, api_versions, code};
+use esker_net::BoxFuture;
 
 use super::connection::Counted;
 use super::fetch::Fetcher;
@@ -13,55 +14,6 @@ use super::{
 use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
 
-/// What is advertised. An API stands here when all its versions are whole, not before: clients use at once what they see.
-const SERVED: &[Api] = &[
-    Api::Produce,
-    Api::Fetch,
-    Api::ListOffsets,
-    Api::Metadata,
-    Api::OffsetCommit,
-    Api::OffsetFetch,
-    Api::OffsetDelete,
-    Api::FindCoordinator,
-    Api::JoinGroup,
-    Api::SyncGroup,
-    Api::Heartbeat,
-    Api::LeaveGroup,
-    Api::DescribeGroups,
-    Api::ListGroups,
-    Api::DeleteGroups,
-    Api::ConsumerGroupHeartbeat,
-    Api::ConsumerGroupDescribe,
-    Api::SaslHandshake,
-    Api::ApiVersions,
-    Api::SaslAuthenticate,
-    Api::DescribeAcls,
-    Api::CreateAcls,
-    Api::DeleteAcls,
-    Api::DescribeClientQuotas,
-    Api::AlterClientQuotas,
-    Api::DescribeUserScramCredentials,
-    Api::AlterUserScramCredentials,
-    Api::CreateTopics,
-    Api::DeleteTopics,
-    Api::DeleteRecords,
-    Api::InitProducerId,
-    Api::OffsetForLeaderEpoch,
-    Api::DescribeConfigs,
-    Api::AlterConfigs,
-    Api::AlterReplicaLogDirs,
-    Api::DescribeLogDirs,
-    Api::CreatePartitions,
-    Api::ElectLeaders,
-    Api::IncrementalAlterConfigs,
-    Api::AlterPartitionReassignments,
-    Api::ListPartitionReassignments,
-    Api::DescribeCluster,
-    Api::DescribeQuorum,
-    Api::ListConfigResources,
-    Api::DescribeTopicPartitions,
-];
-
 /// What comes with transactions, once the cluster has agreed to have them.
 const TRANSACTIONS: &[Api] = &[
     Api::AddPartitionsToTxn,
@@ -73,16 +25,6 @@ const TRANSACTIONS: &[Api] = &[
     Api::ListTransactions,
     Api::WriteTxnMarkers,
 ];
-/// Share groups. A cluster that is not finalized advertises them too, and rejects their use with an explanation.
-const SHARES: &[Api] = &[
-    Api::ShareGroupHeartbeat,
-    Api::ShareGroupDescribe,
-    Api::ShareFetch,
-    Api::ShareAcknowledge,
-    Api::DescribeShareGroupOffsets,
-    Api::AlterShareGroupOffsets,
-    Api::DeleteShareGroupOffsets,
-];
 /// Level 1 is the consumer protocol (KIP-848).
 const GROUP_FEATURE: (&str, i16) = ("group.version", 1);
 /// Level 2 includes dead-letter topics.
@@ -92,77 +34,121 @@ const TRANSACTION_FEATURE: (&str, i16) = ("transaction.version", 2);
 /// Management tools derive the broker's version from this. Level 25 is Kafka 4.0.
 const METADATA_FEATURE: (&str, i16) = ("metadata.version", 25);
 
+/// Clients use what is advertised at once, so an API joins the codec only when all its versions are complete. A cluster that is
+/// not finalized advertises share groups too, and rejects their use with an explanation.
 pub fn serves(api: Api, transactions: bool) -> bool {
-    SERVED.contains(&api) || SHARES.contains(&api) || (transactions && TRANSACTIONS.contains(&api))
+    transactions || !TRANSACTIONS.contains(&api)
 }
 
-/// Answers a request that is neither Produce nor refused by [`serves`]. The room belongs to the answer until it is sent.
-pub async fn answer(
-    session: &Session,
-    (fetcher, shares): (&mut Fetcher, &mut ShareSessions),
-    call: &Call,
+/// A response, and the buffer capacity that it holds until it is sent.
+type Answer = (Response, Option<Counted>);
+
+/// Each handler is boxed, so that an idle connection does not pay for the largest one.
+#[deny(clippy::wildcard_enum_match_arm, reason = "every API needs a handler")]
+pub fn answer<'a>(
+    session: &'a Session,
+    (fetcher, shares): (&'a mut Fetcher, &'a mut ShareSessions),
+    call: &'a Call,
     request: Request,
-) -> (Response, Option<Counted>) {
-    if let Some(response) = login::again(session, &request).await {
-        return (response, None);
+) -> BoxFuture<'a, Answer> {
+    macro_rules! respond {
+        ($api:ident, $handler:expr) => {
+            Box::pin(async move { (Response::$api($handler), None) })
+        };
     }
-    let response = match request {
-        Request::Fetch(mut r) => {
+    match request {
+        Request::Produce(_) => unreachable!("the connection's reader starts produce requests"),
+        Request::Fetch(mut r) => Box::pin(async move {
             if call.version < near::FETCH_VERSION_MIN {
                 r.rack_id.clear();
             }
-            let (response, room) = fetch::answer(session, call, fetcher, r).await;
-            return (Response::Fetch(response), room);
-        }
-        // Boxed, so that other connections do not pay for its size.
-        request if SHARES.contains(&request.api()) => {
-            return Box::pin(share::answer(session, shares, call, request)).await;
-        }
-        Request::ApiVersions(r) => Response::ApiVersions(versions(session.gateway(), &r, call.version)),
-        Request::ListOffsets(r) => Response::ListOffsets(offsets::answer(session, call, r).await),
-        Request::Metadata(r) => Response::Metadata(metadata::answer(session, call, r).await),
-        Request::InitProducerId(r) => Response::InitProducerId(producers::init(session, r).await),
-        Request::OffsetForLeaderEpoch(r) => Response::OffsetForLeaderEpoch(epochs::answer(session, r).await),
-        Request::CreateTopics(r) => Response::CreateTopics(topics::create(session, call, r).await),
-        Request::DeleteTopics(r) => Response::DeleteTopics(topics::delete(session, call, r).await),
-        Request::CreatePartitions(r) => Response::CreatePartitions(topics::grow(session, call, r).await),
-        Request::DeleteRecords(r) => Response::DeleteRecords(partitions::delete_records(session, r).await),
-        Request::DescribeConfigs(r) => Response::DescribeConfigs(configs::describe(session, r)),
-        Request::AlterConfigs(r) => Response::AlterConfigs(alter_configs::replace(session, r).await),
+            let (response, buffer) = fetch::answer(session, call, fetcher, r).await;
+            (Response::Fetch(response), buffer)
+        }),
+        Request::ShareFetch(r) => Box::pin(async move {
+            let (response, buffer) = share::fetch::answer(session, shares, call, r).await;
+            (Response::ShareFetch(response), buffer)
+        }),
+        Request::ApiVersions(r) => respond!(ApiVersions, versions(session.gateway(), &r, call.version)),
+        Request::ListOffsets(r) => respond!(ListOffsets, offsets::answer(session, call, r).await),
+        Request::Metadata(r) => respond!(Metadata, metadata::answer(session, call, r).await),
+        Request::InitProducerId(r) => respond!(InitProducerId, producers::init(session, r).await),
+        Request::OffsetForLeaderEpoch(r) => respond!(OffsetForLeaderEpoch, epochs::answer(session, r).await),
+        Request::CreateTopics(r) => respond!(CreateTopics, topics::create(session, call, r).await),
+        Request::DeleteTopics(r) => respond!(DeleteTopics, topics::delete(session, call, r).await),
+        Request::CreatePartitions(r) => respond!(CreatePartitions, topics::grow(session, call, r).await),
+        Request::DeleteRecords(r) => respond!(DeleteRecords, partitions::delete_records(session, r).await),
+        Request::DescribeConfigs(r) => respond!(DescribeConfigs, configs::describe(session, r)),
+        Request::AlterConfigs(r) => respond!(AlterConfigs, alter_configs::replace(session, r).await),
         Request::IncrementalAlterConfigs(r) => {
-            Response::IncrementalAlterConfigs(alter_configs::change(session, r).await)
+            respond!(IncrementalAlterConfigs, alter_configs::change(session, r).await)
         }
-        Request::ListConfigResources(r) => Response::ListConfigResources(configs::list(session, call, r)),
-        Request::DescribeCluster(r) => Response::DescribeCluster(cluster::describe(session, r)),
-        Request::DescribeQuorum(r) => Response::DescribeQuorum(quorum::describe(session, r).await),
+        Request::ListConfigResources(r) => respond!(ListConfigResources, configs::list(session, call, r)),
+        Request::DescribeCluster(r) => respond!(DescribeCluster, cluster::describe(session, r)),
+        Request::DescribeQuorum(r) => respond!(DescribeQuorum, quorum::describe(session, r).await),
         Request::DescribeTopicPartitions(r) => {
-            Response::DescribeTopicPartitions(metadata::partitions(session, r).await)
+            respond!(DescribeTopicPartitions, metadata::partitions(session, r).await)
         }
-        Request::DescribeLogDirs(r) => Response::DescribeLogDirs(log_dirs::describe(session, r)),
-        Request::AlterReplicaLogDirs(r) => Response::AlterReplicaLogDirs(log_dirs::alter(session, r)),
-        Request::ElectLeaders(r) => Response::ElectLeaders(cluster::elect(session, r)),
+        Request::DescribeLogDirs(r) => respond!(DescribeLogDirs, log_dirs::describe(session, r)),
+        Request::AlterReplicaLogDirs(r) => respond!(AlterReplicaLogDirs, log_dirs::alter(session, r)),
+        Request::ElectLeaders(r) => respond!(ElectLeaders, cluster::elect(session, r)),
         Request::AlterPartitionReassignments(r) => {
-            Response::AlterPartitionReassignments(cluster::reassign(session, r).await)
+            respond!(AlterPartitionReassignments, cluster::reassign(session, r).await)
         }
         Request::ListPartitionReassignments(r) => {
-            Response::ListPartitionReassignments(cluster::reassignments(session, r))
+            respond!(ListPartitionReassignments, cluster::reassignments(session, r))
         }
-        Request::DescribeAcls(r) => Response::DescribeAcls(rights::describe(session, r)),
-        Request::CreateAcls(r) => Response::CreateAcls(rights::create(session, r).await),
-        Request::DeleteAcls(r) => Response::DeleteAcls(rights::delete(session, r).await),
-        Request::DescribeClientQuotas(r) => Response::DescribeClientQuotas(quotas::describe(session, r)),
-        Request::AlterClientQuotas(r) => Response::AlterClientQuotas(quotas::alter(session, r).await),
-        Request::DescribeUserScramCredentials(r) => Response::DescribeUserScramCredentials(users::describe(session, r)),
-        Request::AlterUserScramCredentials(r) => Response::AlterUserScramCredentials(users::alter(session, r).await),
-        request if TRANSACTIONS.contains(&request.api()) => {
-            transactions::answer(session, call, request).await.unwrap_or_else(|| unreachable!("the list says so"))
+        Request::DescribeAcls(r) => respond!(DescribeAcls, rights::describe(session, r)),
+        Request::CreateAcls(r) => respond!(CreateAcls, rights::create(session, r).await),
+        Request::DeleteAcls(r) => respond!(DeleteAcls, rights::delete(session, r).await),
+        Request::DescribeClientQuotas(r) => respond!(DescribeClientQuotas, quotas::describe(session, r)),
+        Request::AlterClientQuotas(r) => respond!(AlterClientQuotas, quotas::alter(session, r).await),
+        Request::DescribeUserScramCredentials(r) => respond!(DescribeUserScramCredentials, users::describe(session, r)),
+        Request::AlterUserScramCredentials(r) => respond!(AlterUserScramCredentials, users::alter(session, r).await),
+        Request::FindCoordinator(r) => respond!(FindCoordinator, groups::members::coordinators(session, call, r).await),
+        Request::JoinGroup(r) => respond!(JoinGroup, groups::members::join(session, call, r).await),
+        Request::SyncGroup(r) => respond!(SyncGroup, groups::members::sync(session, r).await),
+        Request::Heartbeat(r) => respond!(Heartbeat, groups::members::heartbeat(session, r).await),
+        Request::LeaveGroup(r) => respond!(LeaveGroup, groups::members::leave(session, call, r).await),
+        Request::OffsetCommit(r) => respond!(OffsetCommit, groups::offsets::commit(session, call, r).await),
+        Request::OffsetFetch(r) => respond!(OffsetFetch, groups::offsets::fetch(session, call, r).await),
+        Request::OffsetDelete(r) => respond!(OffsetDelete, groups::offsets::delete(session, r).await),
+        Request::DescribeGroups(r) => respond!(DescribeGroups, groups::admin::describe(session, call, r).await),
+        Request::ListGroups(r) => respond!(ListGroups, groups::admin::list(session, r).await),
+        Request::DeleteGroups(r) => respond!(DeleteGroups, groups::admin::delete(session, r).await),
+        Request::ConsumerGroupHeartbeat(r) => {
+            respond!(ConsumerGroupHeartbeat, groups::consumer::heartbeat(session, call, r).await)
         }
-        request => match groups::answer(session, call, request).await {
-            Some(response) => response,
-            None => unreachable!("the connection sorts out what is not served"),
-        },
-    };
-    (response, None)
+        Request::ConsumerGroupDescribe(r) => {
+            respond!(ConsumerGroupDescribe, groups::consumer::describe(session, r).await)
+        }
+        Request::AddPartitionsToTxn(r) => respond!(AddPartitionsToTxn, transactions::producer::join(session, r).await),
+        Request::AddOffsetsToTxn(r) => respond!(AddOffsetsToTxn, transactions::producer::join_group(session, r).await),
+        Request::EndTxn(r) => respond!(EndTxn, transactions::producer::end(session, call, r).await),
+        Request::TxnOffsetCommit(r) => {
+            respond!(TxnOffsetCommit, transactions::producer::commit(session, call, r).await)
+        }
+        Request::DescribeProducers(r) => respond!(DescribeProducers, transactions::tools::producers(session, r).await),
+        Request::DescribeTransactions(r) => {
+            respond!(DescribeTransactions, transactions::tools::describe(session, r).await)
+        }
+        Request::WriteTxnMarkers(r) => respond!(WriteTxnMarkers, transactions::tools::take_back(session, r).await),
+        Request::ListTransactions(r) => respond!(ListTransactions, transactions::tools::list(session, r).await),
+        Request::ShareAcknowledge(r) => respond!(ShareAcknowledge, share::acks::answer(session, shares, r).await),
+        Request::ShareGroupHeartbeat(r) => {
+            respond!(ShareGroupHeartbeat, share::members::heartbeat(session, call, r).await)
+        }
+        Request::ShareGroupDescribe(r) => respond!(ShareGroupDescribe, share::members::describe(session, r).await),
+        Request::DescribeShareGroupOffsets(r) => {
+            respond!(DescribeShareGroupOffsets, share::offsets::describe(session, r).await)
+        }
+        Request::AlterShareGroupOffsets(r) => respond!(AlterShareGroupOffsets, share::offsets::alter(session, r).await),
+        Request::DeleteShareGroupOffsets(r) => {
+            respond!(DeleteShareGroupOffsets, share::offsets::delete(session, r).await)
+        }
+        Request::SaslHandshake(r) => respond!(SaslHandshake, login::handshake_again(session, &r)),
+        Request::SaslAuthenticate(r) => respond!(SaslAuthenticate, login::continue_again(session, &r).await),
+    }
 }
 
 pub fn versions(gateway: &Gateway, request: &api_versions::Request, version: i16) -> api_versions::Response {

@@ -21,10 +21,10 @@ use super::frames::{FrameError, FrameReader, Patience};
 use super::listener::KafkaDoor;
 use super::login;
 use super::produce;
+use super::request_memory::{WORKING_BYTES_MAX, working_bytes};
 use super::send::Outbox;
 use super::session::{Call, Session};
 use super::share::ShareSessions;
-use super::spread::{SPREAD_MAX, spread};
 use crate::coordinators::transactions::Transactions;
 use crate::security::quotas::timed;
 use crate::security::strangers::Stranger;
@@ -105,8 +105,8 @@ enum Fault {
     Decode { api: &'static str, version: i16, source: DecodeError },
     #[error(transparent)]
     Header(#[from] DecodeError),
-    #[error("{api} with partitions that would take {bytes} bytes of memory; the limit is {}", SPREAD_MAX)]
-    Spread { api: &'static str, bytes: usize },
+    #[error("{api} with partitions that would take {bytes} bytes of memory; the limit is {}", WORKING_BYTES_MAX)]
+    TooMuchMemory { api: &'static str, bytes: usize },
     #[error("its session expired without reauthentication")]
     LoginOver,
     #[error("api key {} version {} is not served", .0.api_key, .0.version)]
@@ -145,7 +145,7 @@ pub async fn serve<R, W>(
                 Fault::Frame(FrameError::Length { .. })
                 | Fault::Decode { .. }
                 | Fault::Header(_)
-                | Fault::Spread { .. } => {
+                | Fault::TooMuchMemory { .. } => {
                     unsupported.log_invalid(from, &fault);
                 }
                 Fault::Frame(_) | Fault::LoginOver => {}
@@ -250,9 +250,9 @@ fn decode(bytes: Bytes, transactions: bool) -> Result<Decoded, Fault> {
     };
     let api = api.name();
     let request = Request::decode(&header, &mut reader).map_err(|source| Fault::Decode { api, version, source })?;
-    let spread = spread(&request);
-    if spread > SPREAD_MAX {
-        return Err(Fault::Spread { api, bytes: spread });
+    let working = working_bytes(&request);
+    if working > WORKING_BYTES_MAX {
+        return Err(Fault::TooMuchMemory { api, bytes: working });
     }
     let shared = match request {
         // Batches count in their partitions.
@@ -261,7 +261,7 @@ fn decode(bytes: Bytes, transactions: bool) -> Result<Decoded, Fault> {
         _ if len > SMALL_REQUEST => 0,
         _ => len,
     };
-    let bytes = shared + spread + reader.charged();
+    let bytes = shared + working + reader.charged();
     Ok(Decoded { header, request: Some(request), bytes })
 }
 

@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use esker_kafka::{Uuid, code, fetch};
 
 use super::connection::Counted;
+use super::request_memory;
 use super::session::Session;
-use super::spread;
 
 /// Epoch of a request that asks for a new session.
 const INITIAL_EPOCH: i32 = 0;
@@ -130,7 +130,8 @@ impl FetchSession {
 
     /// Reserves memory for the session and for the expanded request. False: there is not enough.
     fn account(&mut self, session: &Session) -> bool {
-        let bytes = spread::sum(self.topics.iter().map(|((name, _), cached)| (name, cached.len()))).saturating_mul(2);
+        let bytes =
+            request_memory::sum(self.topics.iter().map(|((name, _), cached)| (name, cached.len()))).saturating_mul(2);
         if self.memory.as_ref().is_some_and(|memory| memory.bytes() == bytes) {
             return true;
         }

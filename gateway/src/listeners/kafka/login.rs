@@ -218,31 +218,26 @@ pub fn is_part(request: &Request) -> bool {
     matches!(request, Request::ApiVersions(_) | Request::SaslHandshake(_) | Request::SaslAuthenticate(_))
 }
 
-/// On a connection that is in the same user may log in again, if it must. None: the request is about something else.
-pub async fn again(session: &Session, request: &Request) -> Option<Response> {
-    let must = session.login_until.lock().is_some();
-    match request {
-        Request::SaslHandshake(request) if must => {
-            let (response, exchange) = agree(&session.door, request);
-            *session.login_again.lock() = exchange;
-            Some(Response::SaslHandshake(response))
-        }
-        Request::SaslHandshake(_) => Some(Response::SaslHandshake(sasl_handshake::Response {
+/// SaslHandshake on an established connection. It starts a reauthentication if the session expires.
+pub fn handshake_again(session: &Session, request: &sasl_handshake::Request) -> sasl_handshake::Response {
+    if session.login_until.lock().is_none() {
+        return sasl_handshake::Response { error_code: code::ILLEGAL_SASL_STATE, ..Default::default() };
+    }
+    let (response, exchange) = agree(&session.door, request);
+    *session.login_again.lock() = exchange;
+    response
+}
+
+/// SaslAuthenticate on an established connection.
+pub async fn continue_again(session: &Session, request: &sasl_authenticate::Request) -> sasl_authenticate::Response {
+    let exchange = session.login_again.lock().take();
+    match exchange {
+        Some(exchange) => authenticate_again(session, exchange, &request.auth_bytes).await,
+        None => sasl_authenticate::Response {
             error_code: code::ILLEGAL_SASL_STATE,
+            error_message: Some("unexpected SaslAuthenticate: no handshake is in progress".to_owned()),
             ..Default::default()
-        })),
-        Request::SaslAuthenticate(request) => {
-            let exchange = session.login_again.lock().take();
-            Some(Response::SaslAuthenticate(match exchange {
-                Some(exchange) => authenticate_again(session, exchange, &request.auth_bytes).await,
-                None => sasl_authenticate::Response {
-                    error_code: code::ILLEGAL_SASL_STATE,
-                    error_message: Some("unexpected SaslAuthenticate: no handshake is in progress".to_owned()),
-                    ..Default::default()
-                },
-            }))
-        }
-        _ => None,
+        },
     }
 }
 

@@ -1,16 +1,13 @@
-//! The rows of Kafka APIs about topics and records.
+//! Kafka requests about topics and records.
 
 use esker_kafka::*;
 use esker_wire::batch::{Compression, ProducerStamp};
 
 use super::fixture::{Fixture, Setup};
-use super::kafka::{Versioned, describe_configs, replace_configs, set_config};
-use super::{Row, row};
+use super::kafka::Versioned;
 use crate::kafka_client::{batch, fetch_of, produce_of};
 
-const TOPIC: i8 = 2;
-
-fn produce(f: &Fixture, transactional: bool) -> Request {
+pub fn produce(f: &Fixture, transactional: bool) -> Request {
     let stamp = ProducerStamp { id: f.producer, epoch: f.epoch, base_sequence: 0 };
     let mut batch = batch(Compression::None, 1, &["value"], transactional.then_some(stamp));
     if transactional {
@@ -24,85 +21,35 @@ fn produce(f: &Fixture, transactional: bool) -> Request {
     request
 }
 
-fn fetch(f: &Fixture) -> Request {
+pub fn fetch(f: &Fixture) -> Request {
     let mut request = fetch_of(&f.topic(), &[(0, 0)], 1 << 20);
     request.topics[0].topic_id = f.topic_id;
     Request::Fetch(request)
 }
 
-fn metadata(topic: Option<metadata::RequestTopic>, create: bool) -> Versioned {
+pub fn metadata(topic: Option<metadata::RequestTopic>, create: bool) -> Versioned {
     let request = new!(metadata::Request; topics: topic.map(|topic| vec![topic]), allow_auto_topic_creation: create);
     (12, Request::Metadata(request))
 }
 
-fn by_name(f: &Fixture) -> Option<metadata::RequestTopic> {
+pub fn by_name(f: &Fixture) -> Option<metadata::RequestTopic> {
     Some(new!(metadata::RequestTopic; name: Some(f.topic())))
 }
 
-fn partitions(names: Vec<String>) -> Versioned {
+pub fn partitions(names: Vec<String>) -> Versioned {
     use describe_topic_partitions as api;
     let topics = names.into_iter().map(|name| api::RequestTopic { name }).collect();
     (0, Request::DescribeTopicPartitions(new!(api::Request; topics: topics, response_partition_limit: 100)))
 }
 
-fn create(f: &Fixture) -> Request {
+pub fn create(f: &Fixture) -> Request {
     let topic = new!(create_topics::RequestTopic; name: f.topic(), num_partitions: 1, replication_factor: 1);
     Request::CreateTopics(new!(create_topics::Request; topics: vec![topic]))
 }
 
-fn delete_by_id(f: &Fixture) -> Versioned {
+pub fn delete_by_id(f: &Fixture) -> Versioned {
     let topic = delete_topics::RequestTopic { name: None, topic_id: f.topic_id };
     (6, Request::DeleteTopics(new!(delete_topics::Request; topics: vec![topic])))
-}
-
-pub fn rows() -> Vec<Row<Versioned>> {
-    use Setup::{Nothing, Topic, Transaction};
-    vec![
-        row("Write:Topic", Topic, |f| (12, produce(f, false))),
-        row("Write:Topic", Topic, |f| (13, produce(f, false))),
-        row("Write:TransactionalId Write:Topic", Transaction, |f| (11, produce(f, true))),
-        row("Read:Topic", Topic, |f| (12, fetch(f))),
-        row("Read:Topic", Topic, |f| (16, fetch(f))),
-        row("Describe:Topic", Topic, |f| {
-            let partitions = vec![new!(list_offsets::RequestPartition; timestamp: -1)];
-            let topics = vec![list_offsets::RequestTopic { name: f.topic(), partitions }];
-            (7, Request::ListOffsets(new!(list_offsets::Request; replica_id: -1, topics: topics)))
-        }),
-        row("Describe:Topic", Topic, |f| {
-            use offset_for_leader_epoch as api;
-            let topics = vec![api::RequestTopic { topic: f.topic(), partitions: vec![Default::default()] }];
-            (4, Request::OffsetForLeaderEpoch(api::Request { replica_id: -2, topics }))
-        }),
-        row("Describe:Topic", Topic, |f| metadata(by_name(f), false)),
-        row("Describe:Topic", Topic, |f| {
-            metadata(Some(new!(metadata::RequestTopic; topic_id: f.topic_id, name: None)), false)
-        }),
-        row("Describe:Topic", Topic, |_| metadata(None, false)).shows(Fixture::topic),
-        row("Describe:Topic Create:Topic|Create:Cluster", Nothing, |f| metadata(by_name(f), true)),
-        row("Describe:Topic", Topic, |f| partitions(vec![f.topic()])),
-        row("Describe:Topic", Topic, |_| partitions(Vec::new())).shows(Fixture::topic),
-        row("Create:Topic|Create:Cluster", Nothing, |f| (4, create(f))),
-        row("Delete:Topic|Delete:Cluster", Topic, |f| {
-            (5, Request::DeleteTopics(new!(delete_topics::Request; topic_names: vec![f.topic()])))
-        }),
-        row("Delete:Topic|Delete:Cluster", Topic, delete_by_id),
-        row("Alter:Topic", Topic, |f| {
-            let topic = create_partitions::RequestTopic { name: f.topic(), count: 2, assignments: None };
-            (3, Request::CreatePartitions(new!(create_partitions::Request; topics: vec![topic])))
-        }),
-        row("Delete:Topic", Topic, |f| {
-            let partitions = vec![new!(delete_records::RequestPartition; offset: 1)];
-            let topics = vec![delete_records::RequestTopic { name: f.topic(), partitions }];
-            (2, Request::DeleteRecords(delete_records::Request { topics, timeout_ms: 30_000 }))
-        }),
-        row("DescribeConfigs:Topic", Topic, |f| describe_configs(TOPIC, f.topic())),
-        row("AlterConfigs:Topic", Topic, |f| replace_configs(TOPIC, f.topic())),
-        row("AlterConfigs:Topic", Topic, |f| set_config(TOPIC, f.topic(), "retention.ms", "-1")),
-        row("Read:Topic", Topic, |f| {
-            let topics = vec![describe_producers::RequestTopic { name: f.topic(), partition_indexes: vec![0] }];
-            (0, Request::DescribeProducers(describe_producers::Request { topics }))
-        }),
-    ]
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

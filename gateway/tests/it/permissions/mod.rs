@@ -15,6 +15,7 @@ mod console;
 mod fixture;
 pub mod kafka;
 mod kafka_groups;
+mod kafka_rows;
 mod kafka_topics;
 mod native;
 

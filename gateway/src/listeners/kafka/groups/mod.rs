@@ -1,43 +1,21 @@
 //! Group APIs: between Kafka's encodings and the coordinators' plain requests. Whatever a coordinator decides is decided
 //! there; here stand only names and versions. `crate::admin` authorizes.
 
-mod admin;
-mod consumer;
-mod members;
+pub mod admin;
+pub mod consumer;
+pub mod members;
 pub mod offsets;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use esker_gateway_core::groups as core;
-use esker_kafka::{Request, Response, code};
+use esker_kafka::code;
 use esker_types::ErrorCode;
 
 use super::errors;
-use super::session::{Call, Session};
+use super::session::Session;
 use crate::ids::random;
-
-/// Answers a request of a group API. None: it is of another.
-pub async fn answer(session: &Session, call: &Call, request: Request) -> Option<Response> {
-    Some(match request {
-        Request::FindCoordinator(r) => Response::FindCoordinator(members::coordinators(session, call, r).await),
-        Request::JoinGroup(r) => Response::JoinGroup(members::join(session, call, r).await),
-        Request::SyncGroup(r) => Response::SyncGroup(members::sync(session, r).await),
-        Request::Heartbeat(r) => Response::Heartbeat(members::heartbeat(session, r).await),
-        Request::LeaveGroup(r) => Response::LeaveGroup(members::leave(session, call, r).await),
-        Request::OffsetCommit(r) => Response::OffsetCommit(offsets::commit(session, call, r).await),
-        Request::OffsetFetch(r) => Response::OffsetFetch(offsets::fetch(session, call, r).await),
-        Request::OffsetDelete(r) => Response::OffsetDelete(offsets::delete(session, r).await),
-        Request::DescribeGroups(r) => Response::DescribeGroups(admin::describe(session, call, r).await),
-        Request::ListGroups(r) => Response::ListGroups(admin::list(session, r).await),
-        Request::DeleteGroups(r) => Response::DeleteGroups(admin::delete(session, r).await),
-        Request::ConsumerGroupHeartbeat(r) => {
-            Response::ConsumerGroupHeartbeat(consumer::heartbeat(session, call, r).await)
-        }
-        Request::ConsumerGroupDescribe(r) => Response::ConsumerGroupDescribe(consumer::describe(session, r).await),
-        _ => return None,
-    })
-}
 
 /// The coordinator's response, or the code of a missing permission.
 async fn ask(session: &Session, request: core::Request) -> Result<core::Response, i16> {

@@ -37,7 +37,7 @@ struct Commit {
     committed: BoxFuture<'static, Result<Vec<Span>, ErrorInfo>>,
 }
 
-pub(super) async fn answer(session: &Session, sessions: &mut ShareSessions, request: api::Request) -> api::Response {
+pub async fn answer(session: &Session, sessions: &mut ShareSessions, request: api::Request) -> api::Response {
     let epoch = request.share_session_epoch;
     let check = match epoch {
         OPEN => Err(Failure::new(code::INVALID_SHARE_SESSION_EPOCH, "only ShareFetch can open a session")),

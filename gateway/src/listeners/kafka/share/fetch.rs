@@ -38,7 +38,7 @@ struct Gathered {
     buffer: Option<Counted>,
 }
 
-pub(super) async fn answer(
+pub async fn answer(
     session: &Session,
     sessions: &mut ShareSessions,
     call: &Call,

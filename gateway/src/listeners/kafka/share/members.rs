@@ -9,7 +9,7 @@ use super::{Failure, check_version, fields};
 use crate::admin::share;
 use crate::listeners::kafka::session::{Call, Session};
 
-pub(super) async fn heartbeat(session: &Session, call: &Call, request: api::Request) -> api::Response {
+pub async fn heartbeat(session: &Session, call: &Call, request: api::Request) -> api::Response {
     let member_id = Some(request.member_id.clone());
     let heartbeat = ShareHeartbeat {
         group: request.group_id,
@@ -44,7 +44,7 @@ pub(super) async fn heartbeat(session: &Session, call: &Call, request: api::Requ
     }
 }
 
-pub(super) async fn describe(session: &Session, request: describe_api::Request) -> describe_api::Response {
+pub async fn describe(session: &Session, request: describe_api::Request) -> describe_api::Response {
     let mut groups = Vec::new();
     for group_id in request.group_ids.into_iter().collect::<BTreeSet<_>>() {
         groups.push(match share::describe(session.caller(), &group_id).await {

@@ -1,16 +1,16 @@
 //! Share groups (KIP-932). Members are kept by the group coordinator, and records by [`crate::queues`]: a share group is a
 //! subscription of each of its topics.
 
-mod acks;
-mod fetch;
-mod members;
-mod offsets;
+pub mod acks;
+pub mod fetch;
+pub mod members;
+pub mod offsets;
 mod sessions;
 
 use std::collections::BTreeSet;
 
 use esker_kafka::share_fetch::{Leader, NodeEndpoint};
-use esker_kafka::{Request, Response, Uuid, bounded, code};
+use esker_kafka::{Uuid, bounded, code};
 use esker_metadata_core::GroupSettings;
 use esker_metadata_core::group_settings::queues::LOCK_DURATION;
 use esker_metadata_core::queues::SubscriptionKind;
@@ -19,9 +19,8 @@ use esker_types::{ErrorCode, TopicId};
 
 pub use self::sessions::ShareSessions;
 use super::brokers::{self, Broker, broker_id};
-use super::connection::Counted;
 use super::errors;
-use super::session::{Call, Session};
+use super::session::Session;
 use crate::admin::Refusal;
 use crate::cluster::owner_hint;
 
@@ -33,31 +32,6 @@ type Key = (Uuid, i32);
 struct Failure {
     code: i16,
     message: String,
-}
-
-/// Answers a request of a share group API. The buffer capacity belongs to the response until it is sent.
-pub async fn answer(
-    session: &Session,
-    sessions: &mut ShareSessions,
-    call: &Call,
-    request: Request,
-) -> (Response, Option<Counted>) {
-    let response = match request {
-        Request::ShareFetch(r) => {
-            let (response, buffer) = fetch::answer(session, sessions, call, r).await;
-            return (Response::ShareFetch(response), buffer);
-        }
-        Request::ShareAcknowledge(r) => Response::ShareAcknowledge(acks::answer(session, sessions, r).await),
-        Request::ShareGroupHeartbeat(r) => Response::ShareGroupHeartbeat(members::heartbeat(session, call, r).await),
-        Request::ShareGroupDescribe(r) => Response::ShareGroupDescribe(members::describe(session, r).await),
-        Request::DescribeShareGroupOffsets(r) => {
-            Response::DescribeShareGroupOffsets(offsets::describe(session, r).await)
-        }
-        Request::AlterShareGroupOffsets(r) => Response::AlterShareGroupOffsets(offsets::alter(session, r).await),
-        Request::DeleteShareGroupOffsets(r) => Response::DeleteShareGroupOffsets(offsets::delete(session, r).await),
-        _ => unreachable!("the caller selects the share group APIs"),
-    };
-    (response, None)
 }
 
 impl Failure {

@@ -14,7 +14,7 @@ use crate::admin::share;
 use crate::listeners::kafka::errors;
 use crate::listeners::kafka::session::Session;
 
-pub(super) async fn describe(session: &Session, request: describe_api::Request) -> describe_api::Response {
+pub async fn describe(session: &Session, request: describe_api::Request) -> describe_api::Response {
     let (mut groups, mut seen) = (Vec::new(), BTreeSet::new());
     for group in request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone())) {
         let (topics, failure) = match describe_group(session, &group.group_id, group.topics).await {
@@ -66,7 +66,7 @@ async fn describe_group(
     Ok(topics)
 }
 
-pub(super) async fn alter(session: &Session, request: alter_api::Request) -> alter_api::Response {
+pub async fn alter(session: &Session, request: alter_api::Request) -> alter_api::Response {
     let mut starts: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();
     for topic in request.topics {
         let listed = topic.partitions.iter().map(|each| (each.partition_index, each.start_offset));
@@ -89,7 +89,7 @@ pub(super) async fn alter(session: &Session, request: alter_api::Request) -> alt
     alter_api::Response { throttle_time_ms: 0, error_code, error_message, responses: responses.collect() }
 }
 
-pub(super) async fn delete(session: &Session, request: delete_api::Request) -> delete_api::Response {
+pub async fn delete(session: &Session, request: delete_api::Request) -> delete_api::Response {
     let topics: BTreeSet<String> = request.topics.into_iter().map(|topic| topic.topic_name).collect();
     let outcomes = share::delete_offsets(session.caller(), &request.group_id, &topics).await.map_err(Failure::from);
     let (error_code, error_message) = fields(outcomes.as_ref().err().cloned());
