@@ -17,7 +17,7 @@ use esker_wire::native::{
 use super::{Caller, quorum};
 use crate::cluster::addresses;
 use crate::cluster::round::Told;
-use crate::read::owners;
+use crate::read::open_segments;
 use crate::security::auth::Resource;
 
 /// For the metadata leader to tell its plan.
@@ -27,7 +27,7 @@ pub async fn status(caller: Caller<'_>, _: GetClusterStatus) -> Result<ClusterSt
     caller.demand(Operation::Describe, Resource::Cluster)?;
     let told = caller.gateway.cluster.round.ask().await;
     let mut status = caller.gateway.cluster.view.read(describe);
-    status.bookie_bytes += owners::all_open_bytes(&caller.gateway.read).await;
+    status.bookie_bytes += open_segments::all_open_bytes(&caller.gateway.read).await;
     // Our copy of the metadata may be old news: who does not answer is not live, whatever it says.
     for bookie in status.bookies.iter_mut().filter(|bookie| told.silent(Role::Bookie, &bookie.name)) {
         "gone".clone_into(&mut bookie.state);

@@ -17,7 +17,7 @@ use super::trash::topic_id;
 use super::{Caller, Refusal, groups, share};
 use crate::cluster::unknown_topic;
 use crate::gateway::Gateway;
-use crate::read::owners;
+use crate::read::open_segments;
 use crate::security::auth::Resource;
 use crate::storage::partition::Handle;
 
@@ -227,7 +227,7 @@ async fn clamped(gateway: &Gateway, offsets: Vec<MirrorOffset>) -> Result<Vec<Co
         let records = offsets.iter().filter_map(|at| state.partition_of(&at.topic, at.partition));
         records.filter(|record| record.mirrored_to().is_none()).map(|record| record.id).collect()
     });
-    let ends = owners::open_ends(&gateway.read, &following).await;
+    let ends = open_segments::open_ends(&gateway.read, &following).await;
     read_barrier(gateway).await?;
     let clamp = |at: MirrorOffset| {
         let record = view.read(|state| state.partition_of(&at.topic, at.partition).cloned());

@@ -4,22 +4,26 @@ use std::time::Duration;
 
 use esker_metadata_core::GatewayRecord;
 use esker_metadata_core::rights::Operation;
-use esker_net::RpcError;
 use esker_types::error::{ErrorClass, ErrorInfo};
 use esker_types::moves::{MoveAnswer, MoveRequest};
-use esker_types::{Epoch, ErrorCode, PartitionId, Role, SessionId, opcode};
+use esker_types::{Epoch, ErrorCode, PartitionId, SessionId, opcode};
 use esker_wire::native;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{Caller, changes};
+use crate::cluster::{Leader, LeaderApi};
 use crate::gateway::Gateway;
 use crate::security::auth::Resource;
-use crate::write::shard::transfers::internal_address;
 use crate::write::shard::{Control, Moved};
 
 /// Longest time that a move may take before its outcome is called unknown; it goes on by itself.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
+const MOVE: LeaderApi = LeaderApi {
+    opcode: opcode::gateway::MOVE,
+    timeout: MOVE_TIMEOUT.saturating_add(Duration::from_secs(2)),
+    no_response: ErrorCode::TimedOutUnknown,
+};
 const READY_WAIT: Duration = Duration::from_secs(5);
 /// Pause before another try.
 const RETRY: Duration = Duration::from_millis(50);
@@ -84,10 +88,12 @@ async fn try_once(gateway: &Gateway, partition: PartitionId, to: SessionId) -> R
     if owner.session == to {
         return Ok(Moved { epoch: record.epoch, pause: Duration::ZERO });
     }
-    match gateway.cluster.is_ours(partition) {
-        true => move_here(gateway, partition, None, to).await,
-        false => ask_owner(gateway, partition, record.epoch, owner.session, to).await,
-    }
+    let Leader::Remote(leader) = gateway.cluster.leader(partition)? else {
+        return move_here(gateway, partition, None, to).await;
+    };
+    let request = MoveRequest { partition: partition.0, epoch: record.epoch.0, to_session: to.0 };
+    let answer: MoveAnswer = gateway.cluster.ask_leader(leader, MOVE, &request).await?;
+    Ok(Moved { epoch: Epoch(answer.epoch), pause: Duration::from_micros(answer.pause_us) })
 }
 
 /// Hands over a partition that this gateway owns. Returns when the new owner is ready.
@@ -123,28 +129,4 @@ pub async fn move_here(
             Err(ErrorInfo::new(ErrorCode::TimedOutUnknown, message))
         }
     }
-}
-
-async fn ask_owner(
-    gateway: &Gateway,
-    partition: PartitionId,
-    epoch: Epoch,
-    owner: SessionId,
-    to: SessionId,
-) -> Result<Moved, ErrorInfo> {
-    let address = internal_address(&gateway.cluster.view, owner)
-        .ok_or_else(|| gateway.cluster.not_owner(partition, ErrorCode::NotOwner))?;
-    let request = MoveRequest { partition: partition.0, epoch: epoch.0, to_session: to.0 };
-    let opcode = opcode::gateway::MOVE;
-    let answer: MoveAnswer = gateway
-        .cluster
-        .peers
-        .ask(&address, Role::Gateway, opcode, &request, MOVE_TIMEOUT + Duration::from_secs(2))
-        .await
-        .map_err(|error| match error {
-            RpcError::Remote(info) => info,
-            error if error.may_have_applied() => ErrorInfo::new(ErrorCode::TimedOutUnknown, error.to_string()),
-            error => ErrorInfo::new(ErrorCode::NotOwner, format!("the leader does not respond: {error}")),
-        })?;
-    Ok(Moved { epoch: Epoch(answer.epoch), pause: Duration::from_micros(answer.pause_us) })
 }

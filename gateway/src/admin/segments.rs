@@ -9,7 +9,7 @@ use super::Caller;
 use crate::cluster::unknown_topic;
 use crate::gateway::Gateway;
 use crate::read::lookup;
-use crate::read::owners;
+use crate::read::open_segments;
 use crate::security::auth::Resource;
 
 /// Segments in one answer: some 200 bytes each.
@@ -21,7 +21,7 @@ pub async fn list(caller: Caller<'_>, request: ListSegments) -> Result<ListedSeg
     let from = request.from.unwrap_or_default();
     let wanted = gateway.cluster.view.read(|state| wanted(state, &request, from.partition))?;
     let ids: Vec<PartitionId> = wanted.iter().map(|(_, id)| *id).take(SEGMENTS_MAX).collect();
-    let open_bytes = owners::open_bytes(&gateway.read, &ids).await;
+    let open_bytes = open_segments::open_bytes(&gateway.read, &ids).await;
     let mut segments = Vec::new();
     for (index, id) in wanted {
         let first = if index == from.partition { from.n } else { 0 };

@@ -12,7 +12,7 @@ use esker_types::usage::Flow;
 use esker_wire::native::{GetUsage, Usage, UsageBy, UsageName, UsageRow};
 
 use super::Caller;
-use crate::read::owners;
+use crate::read::open_segments;
 use crate::security::auth::Resource;
 use crate::telemetry::usage::Seen;
 
@@ -92,7 +92,7 @@ impl Page {
                 topics.push(topic.clone());
             }
         });
-        Self { topics, more, open: owners::open_bytes(&caller.gateway.read, &open).await }
+        Self { topics, more, open: open_segments::open_bytes(&caller.gateway.read, &open).await }
     }
 
     /// 0 of one that was closed meanwhile: metadata counts it then.

@@ -2,6 +2,7 @@
 
 mod find;
 pub mod keeper;
+mod leaders;
 pub mod load;
 mod propose;
 pub mod reborn;
@@ -17,6 +18,7 @@ use tokio::sync::watch;
 
 pub use self::find::{addresses, owner_hint, unknown_topic};
 use self::keeper::Registration;
+pub use self::leaders::{Leader, LeaderApi};
 use self::load::Meter;
 use self::round::Round;
 use crate::clock::Ages;

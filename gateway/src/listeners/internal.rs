@@ -16,7 +16,7 @@ use crate::admin::moves::move_here;
 use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
 use crate::queues::Queues;
-use crate::read::owners;
+use crate::read::open_segments;
 use crate::security::audit_log;
 use crate::tiering::points::{self, Points};
 use crate::write::shard::Control;
@@ -42,7 +42,7 @@ impl Service for Internal {
                 }
                 opcode::CONDITIONS if role != Role::Client => Ok(self.gateway.telemetry.board.answer(&frame)),
                 opcode::gateway::OPEN_BYTES if role == Role::Gateway => {
-                    decode(&frame).map(|request| frame.answer(&owners::own(&self.gateway.read, &request)))
+                    decode(&frame).map(|request| frame.answer(&open_segments::own(&self.gateway.read, &request)))
                 }
                 opcode::gateway::NEXT_RECORDS if role == Role::Gateway => self.next_records(&frame).await,
                 opcode::gateway::TRANSACTION if role == Role::Gateway => self.transaction(&frame).await,
@@ -89,7 +89,7 @@ impl Internal {
 
     async fn next_records(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {
         let request = decode(frame)?;
-        Ok(frame.answer(&owners::own_next_records(&self.gateway.read, request).await))
+        Ok(frame.answer(&open_segments::own_next_records(&self.gateway.read, request).await))
     }
 
     async fn cut(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {

@@ -1,24 +1,24 @@
 //! Requests to the leaders of partitions, on this gateway or another.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use esker_net::RpcError;
 use esker_types::error::{ErrorClass, ErrorInfo};
-use esker_types::{ErrorCode, Frame, Offset, PartitionId, Role, SessionId, opcode};
+use esker_types::{ErrorCode, Frame, Offset, PartitionId, opcode};
 use futures_util::stream::{self, StreamExt};
 use prost::Message;
 use tokio::time::Instant;
 
 use super::{Queues, Status, forward};
+use crate::cluster::{Leader, LeaderApi};
 use crate::gateway::Gateway;
-use crate::write::shard::transfers::internal_address;
 
 /// How long retriable errors are retried.
 const PATIENCE: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(25);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+const QUEUE: LeaderApi = LeaderApi::new(opcode::gateway::QUEUE, CALL_TIMEOUT);
+const FORWARD: LeaderApi = LeaderApi::new(opcode::gateway::FORWARD, CALL_TIMEOUT);
 const ITEMS_MAX: usize = 512;
 /// Requests in flight, and items that a leader works on at once.
 const PARALLEL: usize = 32;
@@ -112,12 +112,8 @@ impl Queues {
         let mut results: Vec<Result<ItemResult, ErrorInfo>> = items.iter().map(no_leader).collect();
         let mut pending: Vec<usize> = (0..items.len()).collect();
         loop {
-            let mut by_leader: BTreeMap<SessionId, Vec<usize>> = BTreeMap::new();
-            for at in &pending {
-                if let Some(leader) = leader(gateway, PartitionId(items[*at].partition)) {
-                    by_leader.entry(leader).or_default().push(*at);
-                }
-            }
+            let (by_leader, _) =
+                gateway.cluster.by_leader(pending.iter().map(|at| (PartitionId(items[*at].partition), *at)));
             let mut calls = Vec::new();
             for (leader, all) in by_leader {
                 for chunk in all.chunks(ITEMS_MAX) {
@@ -139,15 +135,15 @@ impl Queues {
 
     async fn ask_leader(
         &self,
-        leader: SessionId,
+        leader: Leader,
         places: Vec<usize>,
         request: QueueRequest,
     ) -> Vec<(usize, Result<ItemResult, ErrorInfo>)> {
         let gateway = &*self.shared.gateway;
-        let response = match gateway.cluster.session() == Some(leader) {
-            true => Ok(self.respond(request).await),
-            false => {
-                let frame = call(gateway, leader, opcode::gateway::QUEUE, &request, Vec::new()).await;
+        let response = match leader {
+            Leader::Local => Ok(self.respond(request).await),
+            Leader::Remote(leader) => {
+                let frame = gateway.cluster.call_leader(leader, QUEUE, &request, Vec::new()).await;
                 frame.and_then(|frame| QueueResponse::decode(frame.payload_bytes()).map_err(malformed))
             }
         };
@@ -183,35 +179,15 @@ impl Queues {
     }
 }
 
-/// Has the leader of `partition`, which is another gateway, append a batch.
+/// Has the leader of `partition` append a batch.
 pub async fn forward(gateway: &Gateway, partition: PartitionId, batch: Bytes) -> Result<(), ErrorInfo> {
-    let leader = leader(gateway, partition).ok_or_else(|| gateway.cluster.not_owner(partition, ErrorCode::NotOwner))?;
-    let request = ForwardRequest { partition: partition.0 };
-    call(gateway, leader, opcode::gateway::FORWARD, &request, vec![batch]).await.map(drop)
-}
-
-async fn call(
-    gateway: &Gateway,
-    leader: SessionId,
-    opcode: u16,
-    request: &impl Message,
-    payload: Vec<Bytes>,
-) -> Result<Frame, ErrorInfo> {
-    let unreachable = |why: String| ErrorInfo::new(ErrorCode::NotOwner, format!("the leader is unreachable: {why}"));
-    let address =
-        internal_address(&gateway.cluster.view, leader).ok_or_else(|| unreachable("it has left".to_owned()))?;
-    let called = gateway.cluster.peers.call(&address, Role::Gateway, opcode, request, payload, CALL_TIMEOUT).await;
-    called.map_err(|error| match error {
-        RpcError::Remote(error) => error,
-        error => unreachable(error.to_string()),
-    })
-}
-
-fn leader(gateway: &Gateway, partition: PartitionId) -> Option<SessionId> {
-    gateway.cluster.view.read(|state| {
-        let record = state.partition(partition).filter(|record| state.has_live_owner(record))?;
-        record.owner.as_ref().map(|owner| owner.session)
-    })
+    match gateway.cluster.leader(partition)? {
+        Leader::Local => forward::append_here(gateway, partition, batch).await,
+        Leader::Remote(leader) => {
+            let request = ForwardRequest { partition: partition.0 };
+            gateway.cluster.call_leader(leader, FORWARD, &request, vec![batch]).await.map(drop)
+        }
+    }
 }
 
 fn malformed(error: impl std::fmt::Display) -> ErrorInfo {

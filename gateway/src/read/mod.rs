@@ -11,7 +11,7 @@ pub mod damage;
 mod epoch;
 mod index;
 mod next_record;
-pub mod owners;
+pub mod open_segments;
 mod partition;
 mod position;
 mod scheduler;

@@ -7,21 +7,20 @@ use esker_metadata_core::rights::AUDIT_TOPIC;
 use esker_metadata_core::{Command, CreateTopic, Setting, feature};
 use esker_types::error::ErrorInfo;
 use esker_types::moves::{NoteEvents, NotedEvents};
-use esker_types::{ErrorCode, PartitionId, Role, TopicId, opcode};
+use esker_types::{ErrorCode, PartitionId, TopicId, opcode};
 use esker_wire::batch::{BatchBuilder, Compression};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::audit::Audit;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Leader, LeaderApi};
 use crate::ids::random;
 use crate::security::audit::Noted;
 use crate::write::WritePath;
 use crate::write::append::{Terms, submit};
-use crate::write::shard::transfers::internal_address;
 
 const PAUSE: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(10);
+const NOTE: LeaderApi = LeaderApi::new(opcode::gateway::NOTE, Duration::from_secs(10));
 /// Events that could not be written yet; older ones are forgotten.
 const KEPT: usize = 10_000;
 /// Into one batch.
@@ -65,18 +64,13 @@ async fn write(cluster: &Cluster, path: &WritePath, events: &[Noted]) -> Result<
         Some(partition) => partition,
         None => return create(cluster).await,
     };
-    if cluster.is_ours(partition) {
-        return note(cluster, path, partition, batch).await;
+    match cluster.leader(partition)? {
+        Leader::Local => note(cluster, path, partition, batch).await,
+        Leader::Remote(leader) => {
+            let request = NoteEvents { partition: partition.0, batch: batch.to_vec() };
+            cluster.ask_leader(leader, NOTE, &request).await.map(|_: NotedEvents| ())
+        }
     }
-    let owner = cluster.view.read(|state| {
-        let record = state.partition(partition).filter(|record| state.has_live_owner(record))?;
-        record.owner.as_ref().map(|owner| owner.session)
-    });
-    let address = owner.and_then(|owner| internal_address(&cluster.view, owner));
-    let address = address.ok_or_else(|| cluster.not_owner(partition, ErrorCode::NotOwner))?;
-    let request = NoteEvents { partition: partition.0, batch: batch.to_vec() };
-    let asked = cluster.peers.ask(&address, Role::Gateway, opcode::gateway::NOTE, &request, PATIENCE).await;
-    asked.map(|_: NotedEvents| ()).map_err(|error| ErrorInfo::new(ErrorCode::NotOwner, error.to_string()))
 }
 
 fn find(cluster: &Cluster) -> Option<PartitionId> {

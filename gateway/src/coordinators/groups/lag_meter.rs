@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use super::behind::Lag;
 use crate::gateway::Gateway;
 use crate::read::lookup;
-use crate::read::owners::{next_records, open_ends};
+use crate::read::open_segments::{next_records, open_ends};
 
 /// A partition and a committed offset.
 type Position = (PartitionId, Offset);

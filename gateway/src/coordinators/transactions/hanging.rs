@@ -7,11 +7,13 @@ use std::time::Duration;
 use esker_gateway_core::ask::{End, Question};
 use esker_gateway_core::transactions::{Identity, Request, Response};
 use esker_types::error::ErrorInfo;
-use esker_types::transactions::{TakeBackRequest, TransactionQuestion, TransactionRequest};
+use esker_types::transactions::{TakeBackRequest, TransactionAnswer, TransactionQuestion, TransactionRequest};
 use esker_types::{ErrorCode, Offset, PartitionId, ProducerId};
 use tokio::time::Instant;
 
+use super::routing::TRANSACTION;
 use super::{TOPIC, Transactions};
+use crate::cluster::Leader;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
@@ -74,13 +76,14 @@ impl Transactions {
 
     /// Whether this coordinator has the transaction; then it ends.
     async fn ask_to_take_back(&self, coordinator: PartitionId, identity: Identity) -> Result<bool, ErrorInfo> {
-        if self.shared.gateway.cluster.is_ours(coordinator) {
+        let cluster = &self.shared.gateway.cluster;
+        let Leader::Remote(leader) = cluster.leader(coordinator)? else {
             return self.take_back_here(coordinator, identity).await;
-        }
+        };
         let Identity { producer, epoch } = identity;
         let request = TakeBackRequest { coordinator: coordinator.0, producer: producer.0, epoch: epoch.into() };
         let question = TransactionRequest { question: Some(TransactionQuestion::TakeBack(request)) };
-        Ok(self.ask_owner(coordinator, &question).await?.number != 0)
+        Ok(cluster.ask_leader::<TransactionAnswer>(leader, TRANSACTION, &question).await?.number != 0)
     }
 
     /// Another gateway asks, or this one.

@@ -1,10 +1,10 @@
 //! Transactions at this gateway: who coordinates which transactional id, and the way there. The coordinators live in [`crate::coordinators::host`],
 //! one for each partition of the internal topic that this gateway owns; [`asking`] carries questions between them and partitions.
 
-mod asking;
 mod guest;
 mod hanging;
 mod hold;
+mod routing;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -75,7 +75,7 @@ impl Transactions {
 
     /// Keeps a coordinator for every partition that is ours, and carries questions, until cancelled.
     pub async fn run(self, inbox: mpsc::Receiver<Asked>) {
-        tokio::join!(self.shared.hosts.run(), asking::run(&self, inbox), hanging::run(&self));
+        tokio::join!(self.shared.hosts.run(), routing::run(&self, inbox), hanging::run(&self));
     }
 
     /// Whether the cluster has agreed to have transactions.

@@ -1,18 +1,17 @@
 //! Requests to the leaders of partitions: how they are sent, and how they are served.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use esker_types::error::ErrorInfo;
 use esker_types::points::{CutAction, CutReport, CutReports, CutRequest, OpenTransaction};
-use esker_types::{Epoch, ErrorCode, PartitionId, Role, SessionId, opcode};
+use esker_types::{Epoch, ErrorCode, PartitionId, opcode};
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use prost::Message;
 
 use super::{Points, name};
+use crate::cluster::{Leader, LeaderApi};
 use crate::write::shard::Control;
-use crate::write::shard::transfers::internal_address;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Offset backups write to the bucket.
@@ -31,16 +30,10 @@ impl Points {
         partitions: &[PartitionId],
         hold: Duration,
     ) -> Result<Vec<CutReport>, String> {
-        let (mut by_leader, mut failure) = (BTreeMap::<SessionId, Vec<u64>>::new(), None);
-        self.gateway.cluster.view.read(|state| {
-            for id in partitions {
-                let record = state.partition(*id).filter(|record| state.has_live_owner(record));
-                match record.and_then(|record| record.owner.as_ref()) {
-                    Some(owner) => by_leader.entry(owner.session).or_default().push(id.0),
-                    None => _ = failure.get_or_insert_with(|| format!("{} has no leader", name(state, *id))),
-                }
-            }
-        });
+        let cluster = &self.gateway.cluster;
+        let (by_leader, offline) = cluster.by_leader(partitions.iter().map(|id| (*id, id.0)));
+        let mut failure =
+            offline.first().map(|id| format!("{} has no leader", cluster.view.read(|state| name(state, *id))));
         // The offsets of one coordinator can fill a frame.
         let per_request = if action == CutAction::Offsets { 1 } else { PARTITIONS_MAX };
         let hold_ms = u64::try_from(hold.as_millis()).unwrap_or(u64::MAX);
@@ -60,18 +53,17 @@ impl Points {
         failure.map_or(Ok(reports), Err)
     }
 
-    async fn call(&self, leader: SessionId, request: CutRequest) -> Result<CutReports, String> {
+    async fn call(&self, leader: Leader, request: CutRequest) -> Result<CutReports, String> {
         let cluster = &self.gateway.cluster;
         let timeout = if request.action() == CutAction::BackUpOffsets { BACKUP_TIMEOUT } else { TIMEOUT };
-        if cluster.session() == Some(leader) {
+        let Leader::Remote(leader) = leader else {
             let served = tokio::time::timeout(timeout, self.serve(request)).await;
             let served = served.map_err(|_| "a coordinator on this gateway does not respond".to_owned())?;
             return served.map_err(|error| error.message);
-        }
-        let address = internal_address(&cluster.view, leader).ok_or("a gateway has left the cluster")?;
-        let called = cluster.peers.call(&address, Role::Gateway, opcode::gateway::CUT, &request, Vec::new(), timeout);
-        let frame = called.await.map_err(|error| format!("the gateway at {address}: {error}"))?;
-        CutReports::decode(frame.payload_bytes()).map_err(|error| format!("the gateway at {address}: {error}"))
+        };
+        let called = cluster.call_leader(leader, LeaderApi::new(opcode::gateway::CUT, timeout), &request, Vec::new());
+        let frame = called.await.map_err(|error| error.message)?;
+        CutReports::decode(frame.payload_bytes()).map_err(|error| format!("cannot parse a leader's response: {error}"))
     }
 
     /// Carries out a request of the gateway that takes the points.

@@ -6,13 +6,13 @@ use esker_cache_core::point::PointName;
 use esker_metadata_core::feature;
 use esker_types::error::ErrorInfo;
 use esker_types::points::{FlushTicket, PointRequest, PointStatus};
-use esker_types::{ErrorCode, Role, SessionId, opcode};
+use esker_types::{ErrorCode, SessionId, opcode};
 use tokio::time::Instant;
 
 use super::{max_age_ms, taker};
+use crate::cluster::LeaderApi;
 use crate::gateway::Gateway;
 use crate::storage::bucket::Bucket;
-use crate::write::shard::transfers::internal_address;
 
 /// A flush request returns after this time at the latest, and the client repeats it with its ticket.
 const POLL: Duration = Duration::from_secs(1);
@@ -37,12 +37,10 @@ pub async fn request(gateway: &Gateway, request: PointRequest, may_forward: bool
     if let Some(session) = taker.filter(|taker| cluster.session() == Some(*taker)) {
         return Ok(PointStatus { max_age_ms, ..serve(gateway, bucket, session, request).await });
     }
-    let address = taker.filter(|_| may_forward).and_then(|taker| internal_address(&cluster.view, taker));
-    let forwarded = match address {
-        Some(address) => {
-            let opcode = opcode::gateway::RECOVERY_POINT;
-            let asked = cluster.peers.ask::<PointStatus>(&address, Role::Gateway, opcode, &request, FORWARD_TIMEOUT);
-            asked.await.map_err(|error| format!("the gateway at {address}: {error}"))
+    let forwarded = match taker.filter(|_| may_forward) {
+        Some(taker) => {
+            let api = LeaderApi::new(opcode::gateway::RECOVERY_POINT, FORWARD_TIMEOUT);
+            cluster.ask_leader::<PointStatus>(taker, api, &request).await.map_err(|error| error.message)
         }
         None => Err("another gateway is taking over the recovery points".to_owned()),
     };

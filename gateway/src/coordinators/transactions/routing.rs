@@ -5,24 +5,27 @@ use std::time::Duration;
 use esker_gateway_core::ask::{Answer, End, Enrol, Question};
 use esker_gateway_core::groups;
 use esker_gateway_core::transactions::{Request, Response};
-use esker_net::RpcError;
 use esker_types::backoff::Backoff;
 use esker_types::error::ErrorInfo;
 use esker_types::transactions::{EndRequest, EnrolRequest, TransactionAnswer, TransactionQuestion, TransactionRequest};
-use esker_types::{ErrorCode, PartitionId, ProducerId, Role, opcode};
+use esker_types::{ErrorCode, PartitionId, ProducerId, opcode};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::{TOPIC, Transactions, hanging};
+use crate::cluster::{Leader, LeaderApi};
 use crate::write::asks::Asked;
 use crate::write::shard::Control;
-use crate::write::shard::transfers::internal_address;
 
 /// Pauses between tries.
 const RETRY: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 /// A gateway that is silent for longer may have lost the question.
-const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const TRANSACTION: LeaderApi = LeaderApi {
+    opcode: opcode::gateway::TRANSACTION,
+    timeout: Duration::from_secs(10),
+    no_response: ErrorCode::CoordinatorUnavailable,
+};
 /// Producers wait for this answer, and ask again by themselves.
 const ENROL_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -72,34 +75,13 @@ impl Transactions {
         let partition = partition.ok_or_else(|| {
             ErrorInfo::new(ErrorCode::InvalidProducerMapping, "the transaction topic does not exist yet")
         })?;
-        if gateway.cluster.is_ours(partition) {
+        let Leader::Remote(leader) = gateway.cluster.leader(partition)? else {
             return self.answer(question.clone()).await;
-        }
-        let TransactionAnswer { number } = self.ask_owner(partition, &to_wire(question)).await?;
+        };
+        let TransactionAnswer { number } = gateway.cluster.ask_leader(leader, TRANSACTION, &to_wire(question)).await?;
         Ok(match question {
             Question::Enrol(_) => Answer::Enrolled(Ok(number)),
             Question::End(_) => Answer::Ended,
-        })
-    }
-
-    /// Asks the gateway that owns the partition, which is another one.
-    pub(super) async fn ask_owner(
-        &self,
-        partition: PartitionId,
-        request: &TransactionRequest,
-    ) -> Result<TransactionAnswer, ErrorInfo> {
-        let gateway = &self.shared.gateway;
-        let owner = gateway.cluster.view.read(|state| {
-            let record = state.partition(partition).filter(|record| state.has_live_owner(record))?;
-            record.owner.as_ref().map(|owner| owner.session)
-        });
-        let address = owner.and_then(|owner| internal_address(&gateway.cluster.view, owner));
-        let address = address.ok_or_else(|| gateway.cluster.not_owner(partition, ErrorCode::NotOwner))?;
-        let asked =
-            gateway.cluster.peers.ask(&address, Role::Gateway, opcode::gateway::TRANSACTION, request, PATIENCE).await;
-        asked.map_err(|error| match error {
-            RpcError::Remote(error) => error,
-            error => ErrorInfo::new(ErrorCode::CoordinatorUnavailable, error.to_string()),
         })
     }
 

@@ -5,18 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use esker_metadata_core::State;
+use esker_types::error::ErrorInfo;
 use esker_types::moves::{NextRecord, NextRecordsAnswer, NextRecordsRequest, OpenBytesAnswer, OpenBytesRequest};
-use esker_types::{Offset, PartitionId, Role, SessionId, opcode};
+use esker_types::{Offset, PartitionId, opcode};
 use futures_util::stream::{self, StreamExt};
 use tokio::time::Instant;
 
 use super::ReadPath;
+use crate::cluster::{Leader, LeaderApi};
 use crate::read::next_record;
 use crate::storage::partition::News;
-use crate::write::shard::transfers::internal_address;
 
 /// A gateway that is silent for longer tells nothing.
 const PATIENCE: Duration = Duration::from_secs(1);
+const OPEN_BYTES: LeaderApi = LeaderApi::new(opcode::gateway::OPEN_BYTES, PATIENCE);
+const NEXT_RECORDS: LeaderApi = LeaderApi::new(opcode::gateway::NEXT_RECORDS, PATIENCE);
 /// Gateways asked at once.
 const PARALLEL: usize = 32;
 /// Partitions that one request for next records reads at once.
@@ -24,13 +27,13 @@ const SEARCHES: usize = 8;
 
 /// Bytes of open segments, of these partitions, as far as their owners answer.
 pub async fn open_bytes(path: &ReadPath, partitions: &[PartitionId]) -> BTreeMap<PartitionId, u64> {
-    let answers = ask_owners(path, partitions).await;
+    let answers = ask_leaders(path, partitions).await;
     answers.into_iter().flat_map(|(partitions, answer)| partitions.into_iter().zip(answer.bytes)).collect()
 }
 
 /// Where the logs of these partitions end, exclusive: those that have an open segment, as far as their owners answer.
 pub async fn open_ends(path: &ReadPath, partitions: &[PartitionId]) -> BTreeMap<PartitionId, Offset> {
-    let answers = ask_owners(path, partitions).await;
+    let answers = ask_leaders(path, partitions).await;
     let ends = answers.into_iter().flat_map(|(partitions, answer)| partitions.into_iter().zip(answer.ends));
     ends.filter_map(|(id, end)| Some((id, Offset::try_from(end.checked_sub(1)?).ok()?))).collect()
 }
@@ -60,37 +63,23 @@ pub async fn next_records(
     path: &Arc<ReadPath>,
     positions: &[(PartitionId, Offset)],
 ) -> Vec<((PartitionId, Offset), NextRecord)> {
-    let mut by_leader: BTreeMap<SessionId, NextRecordsRequest> = BTreeMap::new();
-    path.cluster.view.read(|state| {
-        for (id, offset) in positions {
-            let record = state.partition(*id).filter(|record| state.has_live_owner(record));
-            let Some(leader) = record.and_then(|record| record.owner.as_ref()) else { continue };
-            let request = by_leader.entry(leader.session).or_default();
-            request.partitions.push(id.0);
-            request.offsets.push(*offset);
-        }
-    });
-    let requests = by_leader.into_iter().map(|(leader, request)| request_next_records(path, leader, request));
+    let (by_leader, _) = path.cluster.by_leader(positions.iter().map(|position| (position.0, *position)));
+    let requests = by_leader.into_iter().map(|(leader, positions)| request_next_records(path, leader, positions));
     stream::iter(requests).buffer_unordered(PARALLEL).concat().await
 }
 
 async fn request_next_records(
     path: &Arc<ReadPath>,
-    leader: SessionId,
-    request: NextRecordsRequest,
+    leader: Leader,
+    positions: Vec<(PartitionId, Offset)>,
 ) -> Vec<((PartitionId, Offset), NextRecord)> {
-    let answer = match internal_address(&path.cluster.view, leader) {
-        _ if path.cluster.session() == Some(leader) => own_next_records(path, request.clone()).await,
-        Some(address) => {
-            let opcode = opcode::gateway::NEXT_RECORDS;
-            path.cluster.peers.ask(&address, Role::Gateway, opcode, &request, PATIENCE).await.unwrap_or_else(|error| {
-                tracing::debug!(%address, %error, "a leader did not report the next records of consumer groups");
-                NextRecordsAnswer::default()
-            })
-        }
-        None => NextRecordsAnswer::default(),
+    let (partitions, offsets) = positions.iter().map(|(id, offset)| (id.0, *offset)).unzip();
+    let request = NextRecordsRequest { partitions, offsets };
+    let answer = match leader {
+        Leader::Local => own_next_records(path, request).await,
+        Leader::Remote(leader) => path.cluster.ask_leader(leader, NEXT_RECORDS, &request).await.unwrap_or_else(nothing),
     };
-    request.partitions.into_iter().map(PartitionId).zip(request.offsets).zip(answer.records).collect()
+    positions.into_iter().zip(answer.records).collect()
 }
 
 /// The leader's side of [`next_records`]. A search that fails or takes too long reports no progress.
@@ -109,36 +98,24 @@ async fn search(path: &Arc<ReadPath>, id: PartitionId, offset: Offset, deadline:
     tokio::time::timeout_at(deadline, next_record(path, &handle, news, offset)).await.ok()?.ok()
 }
 
-async fn ask_owners(path: &ReadPath, partitions: &[PartitionId]) -> Vec<(Vec<PartitionId>, OpenBytesAnswer)> {
-    let mut by_owner: BTreeMap<SessionId, Vec<u64>> = BTreeMap::new();
-    path.cluster.view.read(|state| {
-        for record in partitions.iter().filter_map(|id| state.partition(*id)).filter(|record| record.open.is_some()) {
-            if let Some(owner) = record.owner.as_ref().filter(|_| state.has_live_owner(record)) {
-                by_owner.entry(owner.session).or_default().push(record.id.0);
-            }
-        }
-    });
-    let asked = by_owner.into_iter().map(|(owner, partitions)| ask(path, owner, partitions));
+async fn ask_leaders(path: &ReadPath, partitions: &[PartitionId]) -> Vec<(Vec<PartitionId>, OpenBytesAnswer)> {
+    let mut open = partitions.to_vec();
+    path.cluster.view.read(|state| open.retain(|id| state.partition(*id).is_some_and(|record| record.open.is_some())));
+    let (by_leader, _) = path.cluster.by_leader(open.into_iter().map(|id| (id, id)));
+    let asked = by_leader.into_iter().map(|(leader, partitions)| ask(path, leader, partitions));
     stream::iter(asked).buffer_unordered(PARALLEL).collect().await
 }
 
-async fn ask(path: &ReadPath, owner: SessionId, partitions: Vec<u64>) -> (Vec<PartitionId>, OpenBytesAnswer) {
-    let request = OpenBytesRequest { partitions };
-    let answer = match path.cluster.session() == Some(owner) {
-        true => Some(own(path, &request)),
-        false => None,
+async fn ask(path: &ReadPath, leader: Leader, partitions: Vec<PartitionId>) -> (Vec<PartitionId>, OpenBytesAnswer) {
+    let request = OpenBytesRequest { partitions: partitions.iter().map(|id| id.0).collect() };
+    let answer = match leader {
+        Leader::Local => own(path, &request),
+        Leader::Remote(leader) => path.cluster.ask_leader(leader, OPEN_BYTES, &request).await.unwrap_or_else(nothing),
     };
-    let answer = match (answer, internal_address(&path.cluster.view, owner)) {
-        (Some(answer), _) => answer,
-        (None, Some(address)) => {
-            let asked =
-                path.cluster.peers.ask(&address, Role::Gateway, opcode::gateway::OPEN_BYTES, &request, PATIENCE).await;
-            asked.unwrap_or_else(|error| {
-                tracing::debug!(%address, %error, "a gateway did not report the sizes of its open segments");
-                OpenBytesAnswer::default()
-            })
-        }
-        (None, None) => OpenBytesAnswer::default(),
-    };
-    (request.partitions.into_iter().map(PartitionId).collect(), answer)
+    (partitions, answer)
+}
+
+fn nothing<R: Default>(error: ErrorInfo) -> R {
+    tracing::debug!(reason = error.message, "a leader did not report on its open segments");
+    R::default()
 }
