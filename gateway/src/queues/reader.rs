@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::Shared;
 use super::hosted::Hosted;
 use crate::gateway::Gateway;
-use crate::read::{Chunk, PartitionReader, ReadError, Source, aborted_in};
+use crate::read::{Chunk, Origin, PartitionReader, ReadError, ReadSource, aborted_in};
 use crate::storage::partition::Handle;
 use crate::storage::tail::CachedEntry;
 
@@ -70,7 +70,7 @@ impl Cursors {
 
     fn park(&self, shared: &Shared, cursor: Cursor) {
         let bytes = cursor.entries.iter().map(|entry| entry.batches.len()).sum();
-        if cursor.reader.source() == Source::Tail || shared.read_ahead.used() + bytes > 2 * shared.read_ahead.limit() {
+        if cursor.reader.origin() == Origin::Tail || shared.read_ahead.used() + bytes > 2 * shared.read_ahead.limit() {
             return;
         }
         let mut all = self.0.lock();
@@ -110,7 +110,7 @@ pub(super) async fn read(shared: &Shared, hosted: &Hosted, read: Read) -> queue:
             Err(error) => return read.scan().fail(error.message),
         };
         // A machine that has something to deliver should not wait for the bucket again.
-        if to == cursor.end() && cursor.reader.source() != Source::Tail && scan.bytes() >= SHORT_READ_BYTES {
+        if to == cursor.end() && cursor.reader.origin() != Origin::Tail && scan.bytes() >= SHORT_READ_BYTES {
             break;
         }
     }
@@ -169,7 +169,7 @@ impl Cursor {
         self.entries.drain(..passed);
         self.offset = at;
         if self.entries.is_empty() {
-            match self.reader.read(&gateway.read, handle, at..end, bytes).await? {
+            match self.reader.read(&gateway.read, &ReadSource::leader(handle), at..end, bytes).await? {
                 Chunk::Entries(entries) if entries.last().is_some_and(|last| last.end_offset > at) => {
                     self.entries = entries.into_iter().filter(|entry| entry.end_offset > at).collect();
                 }
@@ -188,7 +188,7 @@ impl Cursor {
         let count = 1 + more.count();
         let (entries, to) = (self.entries[..count].to_vec(), self.entries[count - 1].end_offset.min(end));
         let aborted = match self.committed && handle.news().has_aborted {
-            true => aborted_in(&gateway.read, handle, &entries, (at, to)).await?,
+            true => aborted_in(&gateway.read, &ReadSource::leader(handle), &entries, (at, to)).await?,
             false => Vec::new(),
         };
         Ok(Next::Entries { entries, aborted, to })
@@ -200,7 +200,9 @@ pub async fn timestamp_at(gateway: &Gateway, handle: &Arc<Handle>, offset: Offse
     let (news, mut reader) = (handle.news(), PartitionReader::default());
     reader.limit_bookie_reads(SHORT_READ_BYTES);
     let mut at = offset.max(news.log_start);
-    while let Some(entries) = reader.next(&gateway.read, handle, at..news.high_watermark, 1).await? {
+    while let Some(entries) =
+        reader.next(&gateway.read, &ReadSource::leader(handle), at..news.high_watermark, 1).await?
+    {
         let has_records =
             |batch: &Batch| batch.count() > 0 && !batch.header().is_control() && batch.header().end_offset() > at;
         if let Some(batch) = entries.iter().flat_map(batches).find(has_records) {

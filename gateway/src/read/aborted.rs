@@ -15,17 +15,16 @@ use esker_types::transactions::Aborted;
 use esker_types::{Entry, ErrorCode, Member, Offset, PartitionId, SegmentId};
 use esker_wire::batch::split;
 
-use super::ReadError;
 use super::ReadPath;
 use super::before_loss::transactions_after;
 use super::index::lookup;
-use crate::storage::partition::Handle;
+use super::{ReadError, ReadSource};
 use crate::storage::tail::CachedEntry;
 
 /// All that touch [from, to) of `entries`, which were read together.
 pub async fn aborted_in(
     path: &Arc<ReadPath>,
-    handle: &Handle,
+    source: &ReadSource,
     entries: &[CachedEntry],
     (from, to): (Offset, Offset),
 ) -> Result<Vec<Aborted>, ReadError> {
@@ -36,7 +35,7 @@ pub async fn aborted_in(
     match entries.first().and_then(|entry| entry.aborted.as_ref()) {
         Some(all) => Ok(all.iter().filter(|a| a.marker >= from && a.first < to).copied().collect()),
         None if entries.iter().take_while(|entry| entry.base_offset < to).any(is_transactional) => {
-            aborted(path, handle, from, to).await
+            aborted(path, source, from, to).await
         }
         None => Ok(Vec::new()),
     }
@@ -47,14 +46,19 @@ fn is_transactional(entry: &CachedEntry) -> bool {
 }
 
 /// All that touch [from, to), in the order of their first records.
-async fn aborted(path: &Arc<ReadPath>, handle: &Handle, from: Offset, to: Offset) -> Result<Vec<Aborted>, ReadError> {
-    let (newest, known_from) = match handle.closed_only {
-        true => (Vec::new(), Offset::MAX),
-        false => {
-            let asked = path.shards.look(handle.id, move |core| {
+async fn aborted(
+    path: &Arc<ReadPath>,
+    source: &ReadSource,
+    from: Offset,
+    to: Offset,
+) -> Result<Vec<Aborted>, ReadError> {
+    let (newest, known_from) = match source {
+        ReadSource::ClosedSegments(_) => (Vec::new(), Offset::MAX),
+        ReadSource::Leader(_) => {
+            let asked = path.shards.look(source.partition(), move |core| {
                 Some((core.transactions()?.touching(from, to).collect::<Vec<_>>(), core.aborted_known_from()?))
             });
-            asked.await.flatten().ok_or_else(|| path.cluster.not_owner(handle.id, ErrorCode::NotOwner))?
+            asked.await.flatten().ok_or_else(|| path.cluster.not_owner(source.partition(), ErrorCode::NotOwner))?
         }
     };
     let mut found: BTreeMap<(Offset, u64), Aborted> = BTreeMap::new();
@@ -64,7 +68,7 @@ async fn aborted(path: &Arc<ReadPath>, handle: &Handle, from: Offset, to: Offset
     note(&mut newest.into_iter());
     let mut at = from;
     while at < to.min(known_from) {
-        match place(path, handle, at).await? {
+        match place(path, source, at).await? {
             // The object has the whole list.
             Place::Object { segment, place, end } => {
                 let bucket = path.storage.bucket.as_ref().ok_or_else(|| unavailable(at))?;
@@ -78,10 +82,10 @@ async fn aborted(path: &Arc<ReadPath>, handle: &Handle, from: Offset, to: Offset
             }
             Place::Copies(end) => {
                 let mut is_decided = false;
-                let info = path.cluster.view.read(|state| state.partition_info(handle.id));
+                let info = path.cluster.view.read(|state| state.partition_info(source.partition()));
                 let before_loss = info.as_ref().and_then(|info| segment_before_loss(info, end));
                 let lost_from = before_loss.map_or(Offset::MAX, |row| row.end_offset);
-                for after in boundaries(path, handle.id, end) {
+                for after in boundaries(path, source.partition(), end) {
                     if after.base_offset >= lost_from {
                         break;
                     }
@@ -93,10 +97,10 @@ async fn aborted(path: &Arc<ReadPath>, handle: &Handle, from: Offset, to: Offset
                     }
                 }
                 if let Some(row) = before_loss.filter(|_| !is_decided) {
-                    let at_loss = transactions_after(path, handle, row).await?;
+                    let at_loss = transactions_after(path, source, row).await?;
                     note(&mut at_loss.touching(from, to));
-                } else if handle.closed_only && !is_decided {
-                    return Err(path.cluster.not_owner(handle.id, ErrorCode::NotOwner));
+                } else if !source.is_leader() && !is_decided {
+                    return Err(path.cluster.not_owner(source.partition(), ErrorCode::NotOwner));
                 }
                 at = end;
             }
@@ -116,7 +120,7 @@ pub async fn aborted_of(path: &Arc<ReadPath>, segment: &ClosedSegment) -> Result
     if segment.rewritten.is_some() {
         return Ok(Some(Vec::new()));
     }
-    aborted(path, &handle, segment.base_offset, segment.end_offset).await.map(Some)
+    aborted(path, &ReadSource::Leader(handle), segment.base_offset, segment.end_offset).await.map(Some)
 }
 
 /// How far any gateway can serve what is closed of a partition. For readers of committed records that is at least up to the first
@@ -153,8 +157,9 @@ enum Place {
     Gap(Offset),
 }
 
-async fn place(path: &ReadPath, handle: &Handle, at: Offset) -> Result<Place, ReadError> {
-    let index = path.cluster.view.read(|state| state.index(handle.id)).ok_or_else(|| unavailable(at))?.with_deleted(0);
+async fn place(path: &ReadPath, source: &ReadSource, at: Offset) -> Result<Place, ReadError> {
+    let index =
+        path.cluster.view.read(|state| state.index(source.partition())).ok_or_else(|| unavailable(at))?.with_deleted(0);
     let segment = match lookup(path, |pages| index.segment_from(at, pages)).await? {
         Some(segment) if segment.base_offset <= at => segment,
         // The segment was deleted after its records were read, or the metadata here does not show it closed yet. Without
@@ -162,7 +167,7 @@ async fn place(path: &ReadPath, handle: &Handle, at: Offset) -> Result<Place, Re
         _ if !(index.log_start()..index.end()).contains(&at) => return Err(unavailable(at)),
         next => return Ok(Place::Gap(next.map_or(index.end(), |next| next.base_offset))),
     };
-    let (id, end) = (SegmentId { partition: handle.id, n: segment.n }, segment.end_offset);
+    let (id, end) = (SegmentId { partition: source.partition(), n: segment.n }, segment.end_offset);
     Ok(match (segment.object(), &segment.source) {
         (Some(place), _) => Place::Object { segment: id, place: place.clone(), end },
         (None, Source::Row(row)) if row.rewritten.is_some() => return Err(compacted_meanwhile(at)),

@@ -10,26 +10,25 @@ use esker_metadata_core::ClosedSegment;
 use esker_types::ErrorCode;
 use esker_types::error::ErrorInfo;
 
-use super::ReadError;
 use super::ReadPath;
-use crate::storage::partition::Handle;
+use super::{ReadError, ReadSource};
 
 const READ_BYTES: u32 = 1 << 20;
 
 /// The transactions at the end of `row`. The leader replays the segment once and caches the result.
 pub(super) async fn transactions_after(
     path: &ReadPath,
-    handle: &Handle,
+    source: &ReadSource,
     row: &ClosedSegment,
 ) -> Result<Arc<Transactions>, ReadError> {
     // Compaction has already removed the aborted records.
     if row.rewritten.is_some() {
         return Ok(Arc::default());
     }
-    // This handle lasts for one request, so every fetch would repeat the replay.
-    if handle.closed_only {
-        return Err(path.cluster.not_owner(handle.id, ErrorCode::NotOwner));
-    }
+    // Only the leader caches the result. Elsewhere every fetch would repeat the replay.
+    let ReadSource::Leader(handle) = source else {
+        return Err(path.cluster.not_owner(source.partition(), ErrorCode::NotOwner));
+    };
     if let Some(cached) = handle.before_loss.lock().get(&row.segment.n) {
         return Ok(cached.clone());
     }

@@ -12,10 +12,9 @@ use esker_metadata_core::{ObjectPlace, PartitionInfo, PartitionRecord};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Offset, PageKey, PartitionId, SegmentId};
 
-use super::ReadError;
 use super::ReadPath;
+use super::{ReadError, ReadSource};
 use crate::storage::bucket::{Bucket, Unreadable};
-use crate::storage::partition::Handle;
 
 /// Pages kept between steps: a few paths from the root to a leaf.
 const PAGES_MAX: usize = 32;
@@ -60,19 +59,19 @@ struct Stored {
 }
 
 /// Replaces the retriable error of a failed read with a fatal one if the cause is a missing or corrupt object.
-pub(super) async fn explain(path: &ReadPath, handle: &Handle, offset: Offset, error: ReadError) -> ReadError {
+pub(super) async fn explain(path: &ReadPath, source: &ReadSource, offset: Offset, error: ReadError) -> ReadError {
     let suspect = error.error_code() == Some(ErrorCode::OffsetNotAvailable);
     let Some(bucket) = path.storage.bucket.as_ref().filter(|bucket| suspect && bucket.reader.has_recent_loss()) else {
         return error;
     };
-    let checked = Checker::new(path, bucket, handle.id, Depth::Cached).step(offset).await;
+    let checked = Checker::new(path, bucket, source.partition(), Depth::Cached).step(offset).await;
     let found = checked.ok().flatten().and_then(|checked| checked.unreadable);
     let Some(found) = found.filter(|found| !found.is_redundant && found.offsets.contains(&offset)) else {
         return error;
     };
     // The leader reports it and raises the condition.
-    if handle.closed_only {
-        return path.cluster.not_owner(handle.id, ErrorCode::NotOwner);
+    if !source.is_leader() {
+        return path.cluster.not_owner(source.partition(), ErrorCode::NotOwner);
     }
     if !bucket.findings.confirms(&found, bucket.store.is_read_only()) {
         return error;

@@ -13,22 +13,21 @@ use esker_types::{EntryHeader, EntryId, EntryKind, ErrorCode, Member, Offset, Pa
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::ReadPath;
 use super::bucket::BucketCursor;
 use super::damage::{one_entry, read_error};
-use super::{Chunk, ReadError, Source};
-use crate::storage::partition::Handle;
+use super::{Chunk, Origin, ReadError};
+use super::{ReadPath, ReadSource};
 use crate::storage::tail::CachedEntry;
 use crate::write::shard::Control;
 
 /// Reads one partition from bookies and the bucket, forward, and keeps reads ahead of its client.
 pub struct ColdReader {
     path: Arc<ReadPath>,
-    handle: Arc<Handle>,
+    source: ReadSource,
     cursor: Option<Cursor>,
     bucket: Option<BucketCursor>,
     /// Of what was read last.
-    source: Source,
+    origin: Origin,
     /// A further limit on one read from bookies, beside `read.ahead-bytes`.
     pub(super) bookie_bytes_max: usize,
 }
@@ -54,13 +53,13 @@ struct Ahead {
 const SCAN_MAX: u64 = 2;
 
 impl ColdReader {
-    pub fn new(path: Arc<ReadPath>, handle: Arc<Handle>) -> Self {
-        Self { path, handle, cursor: None, bucket: None, source: Source::Bookies, bookie_bytes_max: usize::MAX }
+    pub fn new(path: Arc<ReadPath>, source: ReadSource) -> Self {
+        Self { path, source, cursor: None, bucket: None, origin: Origin::Bookies, bookie_bytes_max: usize::MAX }
     }
 
     /// Where what was read last came from.
-    pub fn source(&self) -> Source {
-        self.source
+    pub fn origin(&self) -> Origin {
+        self.origin
     }
 
     /// What is stored at `offset`, as far as it is acked. Reading on where the last chunk ended costs no search.
@@ -70,7 +69,7 @@ impl ColdReader {
         self.path.storage.pace.on_read();
         loop {
             if let Some(mut bucket) = self.bucket.take().filter(|bucket| bucket.offset == offset) {
-                let partition = self.handle.id;
+                let partition = self.source.partition();
                 let read = async move {
                     let found = bucket.read(partition).await;
                     (bucket, found)
@@ -80,14 +79,14 @@ impl ColdReader {
                 };
                 match found {
                     Ok(found) if !found.is_empty() => {
-                        (self.bucket, self.source) = (Some(bucket), Source::Bucket);
+                        (self.bucket, self.origin) = (Some(bucket), Origin::Bucket);
                         return Ok(Chunk::Entries(found));
                     }
                     // A manifest and an object that do not agree: asking again would not end.
                     Ok(_) if !bucket.has_begun() => {
                         let message = format!(
                             "no object of partition {} holds offset {offset}, where one should",
-                            self.handle.id
+                            self.source.partition()
                         );
                         return Err(ErrorInfo::new(ErrorCode::Internal, message));
                     }
@@ -120,7 +119,7 @@ impl ColdReader {
             let entries = match (self.fetch(&mut cursor).await, &cursor.place.object) {
                 (Ok(entries), object) => {
                     // Who reads what is in the bucket already replays: the budget of replays holds for it here too.
-                    self.source = if object.is_some() { Source::Copies } else { Source::Bookies };
+                    self.origin = if object.is_some() { Origin::Copies } else { Origin::Bookies };
                     if let (Some(_), Some(bucket)) = (object, &self.path.storage.bucket) {
                         bucket.reader.pass(For::Scan, entries.iter().map(|entry| entry.len() as u64).sum()).await;
                     }
@@ -173,7 +172,7 @@ impl ColdReader {
     /// Bookies keep copies of the newest segments that are in the bucket already. A replay that gets there leaves them to
     /// those who read nothing older: it would take gigabytes through the same processes as live traffic.
     fn stays_in_bucket(&self, place: &SegmentPlace) -> bool {
-        self.source == Source::Bucket && place.object.is_some()
+        self.origin == Origin::Bucket && place.object.is_some()
     }
 
     fn has_moved(&self, place: &SegmentPlace) -> bool {
@@ -192,10 +191,11 @@ impl ColdReader {
 
     /// A manifest without the offset is an older one than the record that pointed to it: never "not there".
     async fn folded(&self, offset: Offset, root: &RootPlace) -> Result<Option<BucketCursor>, ReadError> {
-        match BucketCursor::at_root(&self.path, offset, self.handle.id, root).await? {
+        match BucketCursor::at_root(&self.path, offset, self.source.partition(), root).await? {
             Some(cursor) => Ok(Some(cursor)),
             None => {
-                let message = format!("offset {offset} is not in the manifest of partition {}", self.handle.id);
+                let message =
+                    format!("offset {offset} is not in the manifest of partition {}", self.source.partition());
                 Err(ErrorInfo::new(ErrorCode::OffsetNotAvailable, message))
             }
         }
@@ -203,18 +203,21 @@ impl ColdReader {
 
     /// Asks the partition's owner core, which knows what may be served.
     async fn locate(&self, offset: Offset) -> Result<Location, ReadError> {
-        if self.handle.closed_only {
-            let info = self.path.cluster.view.read(|state| state.partition_info(self.handle.id));
+        if !self.source.is_leader() {
+            let info = self.path.cluster.view.read(|state| state.partition_info(self.source.partition()));
             let readable = info.as_ref().filter(|info| offset >= info.record.log_start);
             let found = readable.and_then(|info| locate_closed(info, offset));
-            return found.ok_or_else(|| self.path.cluster.not_owner(self.handle.id, ErrorCode::NotOwner));
+            return found.ok_or_else(|| self.path.cluster.not_owner(self.source.partition(), ErrorCode::NotOwner));
         }
         let (reply, answer) = oneshot::channel();
-        self.path.shards.tell(self.handle.id, Control::Locate { partition: self.handle.id, offset, reply }).await;
+        self.path
+            .shards
+            .tell(self.source.partition(), Control::Locate { partition: self.source.partition(), offset, reply })
+            .await;
         match answer.await {
             Ok(Ok(location)) => Ok(location),
             Ok(Err(refusal)) => Err(ErrorInfo::new(refusal.code, refusal.reason)),
-            Err(_) => Err(self.path.cluster.not_owner(self.handle.id, ErrorCode::NotOwner)),
+            Err(_) => Err(self.path.cluster.not_owner(self.source.partition(), ErrorCode::NotOwner)),
         }
     }
 
@@ -288,7 +291,7 @@ impl ColdReader {
     }
 
     fn copies(&self, cursor: &Cursor) -> Vec<Member> {
-        read_order(&cursor.place.copies, self.handle.topic, self.handle.id, cursor.is_scattered)
+        read_order(&cursor.place.copies, self.source.topic(), self.source.partition(), cursor.is_scattered)
     }
 
     fn range(&self, cursor: &Cursor) -> ReadRange {

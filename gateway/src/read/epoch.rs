@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use esker_types::{Epoch, Offset};
 
-use super::ReadPath;
 use super::index::{index_of, lookup};
 use super::time::batches;
 use super::{PartitionReader, ReadError};
+use super::{ReadPath, ReadSource};
 use crate::storage::partition::{Handle, News};
 
 /// The highest epoch up to `epoch` that has records (`epoch` itself if none has), and the offset of the first batch with a
@@ -47,7 +47,7 @@ async fn first_batch(
     to: Offset,
 ) -> Result<Option<(Epoch, Offset, Offset)>, ReadError> {
     let (mut reader, mut at) = (PartitionReader::default(), from);
-    while let Some(entries) = reader.next(path, handle, at..to, 1).await? {
+    while let Some(entries) = reader.next(path, &ReadSource::leader(handle), at..to, 1).await? {
         at = entries.last().map_or(to, |last| last.end_offset);
         for entry in &entries {
             for batch in batches(&entry.batches) {

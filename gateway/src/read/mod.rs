@@ -1,5 +1,5 @@
-//! Reading acked records of partitions that this gateway owns: from the tail cache, else from bookies, else from the
-//! bucket.
+//! Reads acknowledged records from the tail cache, from bookies or from the bucket. A [`ReadSource`] says how much of a
+//! partition this gateway can read.
 
 mod aborted;
 mod before_loss;
@@ -15,9 +15,10 @@ pub mod open_segments;
 mod partition;
 mod position;
 mod scheduler;
+mod source;
 mod time;
 
-pub use aborted::{aborted_in, aborted_of, closed_end, decided_end};
+pub use aborted::{aborted_in, aborted_of, closed_end};
 pub use check::{Checked, Checker, Depth};
 pub use cold::ColdReader;
 pub use cut::{Cut, cut, gap_before, records};
@@ -27,6 +28,7 @@ pub use next_record::next_record;
 pub use partition::{PartitionReader, skip_gap};
 pub use position::{Found, find_position, out_of_range, outside};
 pub use scheduler::{Ready, Replays, Scheduler};
+pub use source::{BoundsWatch, ReadSource};
 pub use time::{at_max_timestamp, first_at_time};
 
 use std::sync::Arc;
@@ -68,7 +70,7 @@ pub enum Chunk {
 
 /// Where entries came from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Source {
+pub enum Origin {
     /// The tail cache.
     #[default]
     Tail,
@@ -79,7 +81,7 @@ pub enum Source {
     Bucket,
 }
 
-impl Source {
+impl Origin {
     pub fn tier(self) -> Tier {
         match self {
             Self::Tail => Tier::Memory,

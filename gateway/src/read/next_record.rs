@@ -6,9 +6,9 @@ use std::sync::Arc;
 use esker_types::Offset;
 use esker_types::moves::NextRecord;
 
-use super::ReadPath;
 use super::time::batches;
 use super::{PartitionReader, ReadError, aborted_in};
+use super::{ReadPath, ReadSource};
 use crate::storage::partition::{Handle, News};
 
 /// Reads of one search. The next search continues where this one stopped.
@@ -26,11 +26,15 @@ pub async fn next_record(
     let (mut reader, mut at, end) = (PartitionReader::default(), from.max(news.log_start), news.last_stable);
     reader.set_committed(true);
     for _ in 0..READS_MAX {
-        let Some(entries) = reader.next(path, handle, at..end, READ_BYTES).await? else {
+        let Some(entries) = reader.next(path, &ReadSource::leader(handle), at..end, READ_BYTES).await? else {
             return Ok(NextRecord { offset: at.max(end), found: false });
         };
         let to = entries.last().map_or(end, |last| last.end_offset).min(end);
-        let aborted = if news.has_aborted { aborted_in(path, handle, &entries, (at, to)).await? } else { Vec::new() };
+        let aborted = if news.has_aborted {
+            aborted_in(path, &ReadSource::leader(handle), &entries, (at, to)).await?
+        } else {
+            Vec::new()
+        };
         for entry in &entries {
             for batch in batches(&entry.batches) {
                 let batch = batch?;

@@ -4,19 +4,18 @@ use std::sync::Arc;
 use esker_types::Offset;
 use esker_wire::batch::split;
 
-use super::ReadPath;
 use super::check::explain;
-use super::{Chunk, ColdReader, ReadError, Source};
-use crate::storage::partition::Handle;
+use super::{Chunk, ColdReader, Origin, ReadError};
+use super::{ReadPath, ReadSource};
 use crate::storage::tail::CachedEntry;
 
 /// Reads one partition forward: what the tail cache has from there, all else from bookies and the bucket. Making one costs
-/// nothing. It must be given the same handle each time.
+/// nothing. It must be given the same source each time.
 #[derive(Default)]
 pub struct PartitionReader {
     /// None while the tail cache has had everything.
     cold: Option<Box<ColdReader>>,
-    source: Source,
+    origin: Origin,
     /// None: `read.ahead-bytes`.
     bookie_bytes_max: Option<usize>,
     committed: bool,
@@ -29,8 +28,8 @@ impl PartitionReader {
     }
 
     /// Where the last read looked.
-    pub fn source(&self) -> Source {
-        self.source
+    pub fn origin(&self) -> Origin {
+        self.origin
     }
 
     /// Makes later reads from bookies smaller than `read.ahead-bytes`.
@@ -48,24 +47,24 @@ impl PartitionReader {
     pub async fn read(
         &mut self,
         path: &Arc<ReadPath>,
-        handle: &Arc<Handle>,
+        source: &ReadSource,
         span: Range<Offset>,
         bytes_max: usize,
     ) -> Result<Chunk, ReadError> {
         // What is cached of another owner's partition may be from a time when it was ours, and we wrote what was never acked.
-        if !handle.closed_only
-            && let Some(entries) = path.storage.tail.read(handle.id, span.start, span.end, bytes_max)
+        if source.is_leader()
+            && let Some(entries) = path.storage.tail.read(source.partition(), span.start, span.end, bytes_max)
         {
-            self.source = Source::Tail;
+            self.origin = Origin::Tail;
             return Ok(self.visible(entries));
         }
-        let cold = self.cold.get_or_insert_with(|| Box::new(ColdReader::new(path.clone(), handle.clone())));
+        let cold = self.cold.get_or_insert_with(|| Box::new(ColdReader::new(path.clone(), source.clone())));
         cold.bookie_bytes_max = self.bookie_bytes_max.unwrap_or(usize::MAX);
         let chunk = cold.read(span.start).await;
-        self.source = cold.source();
+        self.origin = cold.origin();
         match chunk {
             // Boxed, so that the futures of ordinary reads stay small.
-            Err(error) => Err(Box::pin(explain(path, handle, span.start, error)).await),
+            Err(error) => Err(Box::pin(explain(path, source, span.start, error)).await),
             Ok(Chunk::Entries(entries)) => Ok(self.visible(entries)),
             chunk => chunk,
         }
@@ -83,23 +82,23 @@ impl PartitionReader {
     pub async fn next(
         &mut self,
         path: &Arc<ReadPath>,
-        handle: &Arc<Handle>,
+        source: &ReadSource,
         mut span: Range<Offset>,
         bytes_max: usize,
     ) -> Result<Option<Vec<CachedEntry>>, ReadError> {
-        self.next_after_gap(path, handle, &mut span, bytes_max).await
+        self.next_after_gap(path, source, &mut span, bytes_max).await
     }
 
     /// Like [`PartitionReader::next`], and moves the start of `span` past the offsets that hold no record.
     pub async fn next_after_gap(
         &mut self,
         path: &Arc<ReadPath>,
-        handle: &Arc<Handle>,
+        source: &ReadSource,
         span: &mut Range<Offset>,
         bytes_max: usize,
     ) -> Result<Option<Vec<CachedEntry>>, ReadError> {
         while !span.is_empty() {
-            match self.read(path, handle, span.clone(), bytes_max).await? {
+            match self.read(path, source, span.clone(), bytes_max).await? {
                 Chunk::Entries(entries) => {
                     if skip_gap(&entries, &mut span.start) {
                         return Ok(Some(entries));

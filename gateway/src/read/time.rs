@@ -9,10 +9,10 @@ use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Offset};
 use esker_wire::batch::{self, Batch, DecodeLimits};
 
-use super::ReadPath;
 use super::index::{index_of, lookup};
 use super::position::Found;
 use super::{PartitionReader, ReadError};
+use super::{ReadPath, ReadSource};
 use crate::storage::partition::{Handle, News};
 
 /// Batches whose header may not know of their latest record that a lookup by time keeps in mind.
@@ -33,7 +33,7 @@ pub async fn first_at_time(
     while let Some(segment) = lookup(path, |pages| index.segment_at_time(time, at, pages)).await? {
         at = at.max(segment.base_offset);
         let end = segment.end_offset.min(news.high_watermark);
-        while let Some(entries) = reader.next(path, handle, at..end, usize::MAX).await? {
+        while let Some(entries) = reader.next(path, &ReadSource::leader(handle), at..end, usize::MAX).await? {
             for entry in &entries {
                 if let Some(found) = in_batches(path, &entry.batches, time, log_start, &mut before).await? {
                     return Ok(Some(found));
@@ -74,7 +74,7 @@ async fn largest_in(
     let (mut reader, mut largest) = (PartitionReader::default(), None);
     let Range { start: from, end } = offsets;
     let mut at = from;
-    while let Some(entries) = reader.next(path, handle, at..end, usize::MAX).await? {
+    while let Some(entries) = reader.next(path, &ReadSource::leader(handle), at..end, usize::MAX).await? {
         at = entries.last().map_or(end, |last| last.end_offset);
         for entry in entries.iter().filter(|entry| entry.base_offset < end) {
             if entry.base_offset >= from {

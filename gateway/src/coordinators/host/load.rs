@@ -8,7 +8,7 @@ use esker_types::error::ErrorInfo;
 use super::Guest;
 use super::append::append;
 use crate::gateway::Gateway;
-use crate::read::{Chunk, ColdReader};
+use crate::read::{Chunk, ColdReader, ReadSource};
 use crate::storage::partition::{Handle, News};
 
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +52,7 @@ pub async fn read_log<M: Machine>(
         end = at.map_err(|e| LoadError::Read(ErrorInfo::new(e.code, e.reason)))? + 1;
     }
     let offsets = handle.news().log_start..end;
-    let mut reader = ColdReader::new(gateway.read.clone(), handle.clone());
+    let mut reader = ColdReader::new(gateway.read.clone(), ReadSource::Leader(handle.clone()));
     let mut offset = offsets.start;
     while offset < offsets.end {
         match reader.read(offset).await.map_err(LoadError::Read)? {

@@ -4,7 +4,6 @@
 //! finds them. A partition that is read from bookies or the bucket therefore never delays another.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
 use std::time::{Duration, Instant as StdInstant};
 
 use esker_kafka::{Records, Uuid, code, fetch};
@@ -15,7 +14,6 @@ use esker_types::transactions::Aborted;
 use esker_types::{ErrorCode, PartitionId};
 use esker_wire::native::GROUP_TOPIC;
 use futures_util::future::select_all;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::brokers::{self, Broker, broker_id};
@@ -29,9 +27,9 @@ use super::offsets_topic;
 use super::partitions;
 use super::session::{Call, Session};
 use crate::coordinators::transactions::Transactions;
-use crate::read::{Cut, Ready, Replays, Source, aborted_in, cut, gap_before, outside};
+use crate::read::{BoundsWatch, Cut, Origin, ReadSource, Ready, Replays, aborted_in, cut, gap_before, outside};
 use crate::security::auth::Resource;
-use crate::storage::partition::{Handle, News};
+use crate::storage::partition::News;
 use crate::telemetry::usage::{Amount, Door, Tier};
 
 /// The isolation level of readers who see transactions whole or not at all.
@@ -90,8 +88,8 @@ struct Asked {
 }
 
 struct Following {
-    handle: Arc<Handle>,
-    news: watch::Receiver<News>,
+    source: ReadSource,
+    news: BoundsWatch,
     /// The partition belongs to `__consumer_offsets`.
     holds_offsets: bool,
 }
@@ -237,9 +235,8 @@ fn count(session: &Session, (client, rack): (&str, &str), asked: &[Asked], taken
     for (asked, taken) in asked.iter().zip(taken).filter(|(_, taken)| taken.len > 0) {
         let Ok(following) = &asked.state else { continue };
         let amount = Amount::new(taken.len, taken.count);
-        let counters = following.handle.counters(usage);
-        following.handle.passed.given(taken.len);
-        if following.handle.closed_only {
+        let counters = following.source.count_sent(usage, taken.len);
+        if !following.source.is_leader() {
             session.gateway().telemetry.metrics.kafka_near_bytes.inc_by(taken.len as u64);
         }
         counters.given(Door::Kafka, amount);
@@ -303,12 +300,12 @@ async fn follow(
     *partition = Some(record.id);
     // Consumers ask again by themselves: nothing is waited for.
     let handle = session.gateway().storage.handles.get(record.id).filter(|handle| handle.news().is_ready());
-    let handle = match handle {
-        None => near::closed(session, (rack, committed), &record, offset).await,
-        handle => handle,
+    let source = match handle {
+        None => near::source(session, (rack, committed), &record, offset).await,
+        Some(handle) => Some(ReadSource::Leader(handle)),
     };
-    let handle = handle.ok_or_else(|| session.gateway().cluster.not_owner(record.id, ErrorCode::NotOwner))?;
-    Ok(Following { news: handle.follow(), handle, holds_offsets: topic == GROUP_TOPIC })
+    let source = source.ok_or_else(|| session.gateway().cluster.not_owner(record.id, ErrorCode::NotOwner))?;
+    Ok(Following { news: source.watch(), source, holds_offsets: topic == GROUP_TOPIC })
 }
 
 /// Whether there is anything, and how many bytes the request may take of it.
@@ -316,7 +313,7 @@ fn wanted(asked: &[Asked], bytes_max: usize, committed: bool) -> (bool, usize) {
     let mut most = 0usize;
     for asked in asked {
         if let Ok(following) = &asked.state {
-            let behind = end(&following.news.borrow(), committed) > asked.request.fetch_offset;
+            let behind = end(&following.source.bounds(), committed) > asked.request.fetch_offset;
             let limit = usize::try_from(asked.request.partition_max_bytes).unwrap_or(0);
             most = if behind { most.saturating_add(limit.max(1)) } else { most };
         }
@@ -330,8 +327,8 @@ fn wanted_live(asked: &[Asked], replays: &Replays) -> usize {
         return 0;
     }
     let is_live = |asked: &&Asked| {
-        let Ok(Following { handle, .. }) = &asked.state else { return false };
-        replays.tail(handle, (handle.news(), false), asked.request.fetch_offset, 0).is_some()
+        let Ok(Following { source, .. }) = &asked.state else { return false };
+        replays.tail(source, (source.bounds(), false), asked.request.fetch_offset, 0).is_some()
     };
     let limits =
         asked.iter().filter(is_live).map(|asked| usize::try_from(asked.request.partition_max_bytes).unwrap_or(0));
@@ -373,10 +370,10 @@ async fn take(
         Ok(following) => following,
         Err(error) => return Taken { error: Some(error.clone()), ..Taken::default() },
     };
-    let news = *following.news.borrow_and_update();
-    let checked = check(session, &following.handle, news, &asked.request).await;
-    if checked.is_ok() && !following.handle.closed_only {
-        let (partition, offset) = (following.handle.id, asked.request.fetch_offset);
+    let news = following.news.update();
+    let checked = check(session, &following.source, news, &asked.request).await;
+    if checked.is_ok() && following.source.is_leader() {
+        let (partition, offset) = (following.source.partition(), asked.request.fetch_offset);
         let elsewhere = near::elsewhere(session, &mut fetcher.sent, rack, partition, offset);
         if elsewhere.is_some() {
             return Taken { news: Some(news), elsewhere, ..Taken::default() };
@@ -398,19 +395,21 @@ async fn take(
 /// Whether the offset may be read here.
 async fn check(
     session: &Session,
-    handle: &Handle,
+    source: &ReadSource,
     news: News,
     request: &fetch::RequestPartition,
 ) -> Result<(), ErrorInfo> {
     let gateway = session.gateway();
     if !news.is_ready() {
-        return Err(gateway.cluster.not_owner(handle.id, ErrorCode::NotOwner));
+        return Err(gateway.cluster.not_owner(source.partition(), ErrorCode::NotOwner));
     }
     partitions::check_epoch(request.current_leader_epoch, news)?;
     let offset: Offset = request.fetch_offset;
-    match handle.closed_only {
-        true if !(news.log_start..news.high_watermark).contains(&offset) => Err(near::back(offset, news)),
-        false if offset < news.log_start || offset > news.high_watermark => {
+    match source {
+        ReadSource::ClosedSegments(_) if !(news.log_start..news.high_watermark).contains(&offset) => {
+            Err(near::back(offset, news))
+        }
+        ReadSource::Leader(handle) if offset < news.log_start || offset > news.high_watermark => {
             Err(outside(&gateway.read, handle, offset, news).await)
         }
         _ => Ok(()),
@@ -420,7 +419,7 @@ async fn check(
 async fn read(
     session: &Session,
     replays: &mut Replays,
-    Following { handle, holds_offsets, .. }: &Following,
+    Following { source, holds_offsets, .. }: &Following,
     (news, committed): (News, bool),
     (request, turn): (&fetch::RequestPartition, Turn),
     budget: &mut Budget,
@@ -435,19 +434,19 @@ async fn read(
         return Ok(Taken::default());
     }
     // Also if the response is full: the load then runs while the client processes this one.
-    let Some(ready) = replays.lookup(handle, (news, committed), offset, limit.min(budget.portion(turn)))? else {
+    let Some(ready) = replays.lookup(source, (news, committed), offset, limit.min(budget.portion(turn)))? else {
         budget.loading = true;
         return Ok(Taken::default());
     };
-    let Ready { mut start, end: ready_end, mut entries, aborted, source } = ready;
+    let Ready { mut start, end: ready_end, mut entries, aborted, origin } = ready;
     // Only the leader knows whether records follow a gap at the end of the closed segments.
-    if handle.closed_only && (entries.is_empty() || start >= end) {
+    if !source.reaches_log_end() && (entries.is_empty() || start >= end) {
         return Err(near::back(offset, news));
     }
     if start >= end {
         (entries, start) = (vec![gap_before(end)], end - 1);
     }
-    let is_replay = source != Source::Tail;
+    let is_replay = origin != Origin::Tail;
     let limit = if is_replay { limit.min(budget.replay_left) } else { limit };
     let portion = cut(&entries, start..end.min(ready_end), limit.min(budget.portion(turn)), true)?;
     let cut = if portion.len <= limit || at_least_one { portion } else { Cut { next: start, ..Cut::default() } };
@@ -458,10 +457,10 @@ async fn read(
         Some(all) => {
             all.iter().filter(|aborted| aborted.marker >= start && aborted.first < cut.next).copied().collect()
         }
-        None => aborted_in(&gateway.read, handle, &entries, (start, cut.next)).await?,
+        None => aborted_in(&gateway.read, source, &entries, (start, cut.next)).await?,
     };
     // Nothing comes after what is closed: whoever waits for more here has to hear that it is elsewhere.
-    budget.backlogged += usize::from(handle.closed_only || (!entries.is_empty() && cut.next < end));
+    budget.backlogged += usize::from(!source.reaches_log_end() || (!entries.is_empty() && cut.next < end));
     budget.taken += cut.len;
     budget.left = budget.left.saturating_sub(cut.len);
     if is_replay {
@@ -475,7 +474,7 @@ async fn read(
         records: Records(cut.parts),
         len: cut.len,
         count: cut.records,
-        tier: source.tier(),
+        tier: origin.tier(),
         replayed_to,
         aborted,
         ..Taken::default()
@@ -485,7 +484,6 @@ async fn read(
 /// Until something happens in one of the partitions, or the request's time is over.
 async fn wait(asked: &mut [Asked], until: Instant) {
     let following = asked.iter_mut().filter_map(|asked| asked.state.as_mut().ok());
-    // An error means that the handle is gone, which the next look at it shows.
     let changes: Vec<_> = following.map(|following| Box::pin(following.news.changed())).collect();
     match changes.is_empty() {
         true => tokio::time::sleep_until(until).await,
@@ -508,7 +506,7 @@ fn respond(
     for (asked, taken) in asked.into_iter().zip(taken) {
         let error_code = taken.error.as_ref().map_or(code::NONE, errors::read);
         // Where what is closed ends is not where the log ends: whoever reads up to the high watermark must not stop there.
-        let whole = asked.state.as_ref().is_ok_and(|following| !following.handle.closed_only);
+        let whole = asked.state.as_ref().is_ok_and(|following| following.source.reaches_log_end());
         let high_watermark = taken.news.filter(|_| whole).map_or(-1, |news| news.high_watermark);
         let moved = matches!(error_code, code::NOT_LEADER_OR_FOLLOWER | code::FENCED_LEADER_EPOCH);
         let current_leader = match asked.partition.filter(|_| moved) {

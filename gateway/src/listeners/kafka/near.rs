@@ -10,7 +10,6 @@
 //! Whether an offset is out of range is for the owner alone to say (R17).
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use esker_metadata_core::{PartitionRecord, State};
@@ -19,8 +18,8 @@ use esker_types::{ErrorCode, Offset, PartitionId};
 
 use super::brokers::{Broker, broker};
 use super::session::Session;
-use crate::read::{closed_end, decided_end};
-use crate::storage::partition::{Handle, News};
+use crate::read::{ReadSource, closed_end};
+use crate::storage::partition::News;
 
 /// Consumers of older versions stay at the owner: librdkafka 2.0.2, which speaks no later one, takes OFFSET_NOT_AVAILABLE for a
 /// replica that is about to catch up, and asks it again and again.
@@ -112,21 +111,17 @@ fn nearest(session: &Session, state: &State, zone: &str, partition: PartitionId)
 
 /// What this gateway can serve of a partition that another one owns, to a consumer in its own zone: what is closed, by its copy
 /// of the metadata. None: nothing.
-pub async fn closed(
+pub async fn source(
     session: &Session,
     (rack, committed): (&str, bool),
     record: &PartitionRecord,
     offset: Offset,
-) -> Option<Arc<Handle>> {
+) -> Option<ReadSource> {
     let gateway = session.gateway();
     if rack.is_empty() || rack != gateway.config.zone || gateway.cluster.is_ours(record.id) {
         return None;
     }
-    let end = match gateway.cluster.view.read(|state| closed_end(state, record, committed))? {
-        end if committed && offset >= end => decided_end(&gateway.read, record).await?,
-        end => end,
-    };
-    Some(Arc::new(Handle::closed(record, end)))
+    ReadSource::closed_segments(&gateway.read, record, committed, offset).await
 }
 
 /// Sends the client back to the owner, as a follower does that is behind.

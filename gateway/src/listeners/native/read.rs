@@ -10,7 +10,6 @@ use esker_metadata_core::rights::Operation;
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Frame, Offset, PartitionId, opcode};
 use esker_wire::native::{OffsetRange, Position, ReadBatches, ReadOpen, ReadOpened};
-use tokio::sync::watch;
 
 use super::connection::Client;
 use super::frames::{FrameWriter, StreamError};
@@ -19,11 +18,11 @@ use super::lane::{Counted, Kind, Lane};
 use crate::coordinators::transactions::Transactions;
 use crate::gateway::Gateway;
 use crate::read::{
-    Chunk, PartitionReader, Source, aborted_in, closed_end, decided_end, find_position, out_of_range, records,
+    BoundsWatch, Chunk, Origin, PartitionReader, ReadSource, aborted_in, find_position, out_of_range, records,
 };
 use crate::security::Allowance;
 use crate::security::Standing;
-use crate::storage::partition::{Handle, News};
+use crate::storage::partition::News;
 use crate::storage::tail::CachedEntry;
 use crate::telemetry::usage::{Amount, Counters, Door};
 
@@ -36,8 +35,8 @@ const STALL_MAX: Duration = Duration::from_secs(10);
 /// One reader.
 struct Reading {
     gateway: Arc<Gateway>,
-    handle: Arc<Handle>,
-    news: watch::Receiver<News>,
+    source: ReadSource,
+    news: BoundsWatch,
     standing: Standing,
     quota: Allowance,
     client: Arc<Counters>,
@@ -93,20 +92,23 @@ async fn begin(client: &Client, open: &Frame) -> Result<(Reading, ReadOpened), E
     let topic = request.partition.as_ref().map_or("", |partition| &partition.topic);
     let standing = Standing::new(&gateway.security, &client.principal, Operation::Read, topic);
     let record = gateway.cluster.resolve(request.partition.as_ref(), |_| standing.judge().is_ok()).await?;
-    let handle = match gateway.cluster.owned(record.id).await {
-        Err(error) if request.any_gateway && error.error_code() == Some(ErrorCode::NotOwner) => {
-            closed(gateway, record.id, &start, request.committed).await.ok_or(error)?
-        }
-        owned => owned?,
-    };
-    let news = gateway.cluster.recovered(&handle, RECOVERY_WAIT).await?;
     let isolation = Isolation::of(&request, Transactions::are_served(gateway));
-    let news = News { high_watermark: isolation.end(&news), ..news };
-    let found = find_position(&gateway.read, &handle, news, start).await?;
+    let (source, news, offset) = match gateway.cluster.owned(record.id).await {
+        Ok(handle) => {
+            let news = gateway.cluster.recovered(&handle, RECOVERY_WAIT).await?;
+            let news = News { high_watermark: isolation.end(&news), ..news };
+            let found = find_position(&gateway.read, &handle, news, start).await?;
+            (ReadSource::Leader(handle), news, found.offset)
+        }
+        Err(error) if request.any_gateway && error.error_code() == Some(ErrorCode::NotOwner) => {
+            start_in_closed_segments(gateway, record.id, &start, request.committed).await.ok_or(error)?
+        }
+        Err(error) => return Err(error),
+    };
     let opened = ReadOpened {
-        topic_id: handle.topic.0.to_vec(),
+        topic_id: source.topic().0.to_vec(),
         epoch: news.epoch.0,
-        start_offset: found.offset,
+        start_offset: offset,
         log_start: news.log_start,
         high_watermark: news.high_watermark,
     };
@@ -116,16 +118,16 @@ async fn begin(client: &Client, open: &Frame) -> Result<(Reading, ReadOpened), E
     reader.set_committed(request.committed);
     let reading = Reading {
         gateway: gateway.clone(),
-        news: handle.follow(),
+        news: source.watch(),
         standing,
         quota: client.quota.clone(),
         client: client.counters.clone(),
         reader,
-        handle,
+        source,
         lane: client.lane.clone(),
         counted: None,
         request_id: open.request_id,
-        offset: found.offset,
+        offset,
         end: if request.end_offset > 0 { request.end_offset } else { Offset::MAX },
         push_bytes: if asked == 0 { most } else { asked.min(most) },
         skip_lost: request.skip_lost,
@@ -135,22 +137,23 @@ async fn begin(client: &Client, open: &Frame) -> Result<(Reading, ReadOpened), E
     Ok((reading, opened))
 }
 
-/// What is closed of a partition that another gateway owns, if the reader begins in it.
-async fn closed(gateway: &Gateway, id: PartitionId, start: &Position, committed: bool) -> Option<Arc<Handle>> {
+/// The source, its bounds and the first offset. None if the closed segments do not hold the start position.
+async fn start_in_closed_segments(
+    gateway: &Gateway,
+    id: PartitionId,
+    start: &Position,
+    committed: bool,
+) -> Option<(ReadSource, News, Offset)> {
     let committed = committed && Transactions::are_served(gateway);
     let record = gateway.cluster.view.read(|state| state.partition(id).cloned())?;
-    let end = match committed {
-        true => decided_end(&gateway.read, &record).await?,
-        false => gateway.cluster.view.read(|state| closed_end(state, &record, false))?,
+    let offset = match start {
+        Position::Earliest(_) => record.log_start,
+        Position::Offset(offset) => *offset,
+        Position::Latest(_) | Position::TimeMs(_) => return None,
     };
-    let handle = Handle::closed(&record, end);
-    let readable = handle.news().log_start..handle.news().high_watermark;
-    let begins = match start {
-        Position::Earliest(_) => !readable.is_empty(),
-        Position::Offset(offset) => readable.contains(offset),
-        Position::Latest(_) | Position::TimeMs(_) => false,
-    };
-    begins.then(|| Arc::new(handle))
+    let source = ReadSource::closed_segments(&gateway.read, &record, committed, Offset::MAX).await?;
+    let bounds = source.bounds();
+    (bounds.log_start..bounds.high_watermark).contains(&offset).then_some((source, bounds, offset))
 }
 
 impl Reading {
@@ -158,10 +161,10 @@ impl Reading {
     async fn push_all(&mut self, writer: &mut FrameWriter) -> Result<(), Stop> {
         while self.offset < self.end {
             self.standing.check().map_err(Stop::Error)?;
-            let news = *self.news.borrow_and_update();
+            let news = self.news.update();
             let news = News { high_watermark: self.isolation.end(&news), ..news };
             if news.gone || news.deleted {
-                return Err(Stop::Error(self.gateway.cluster.not_owner(self.handle.id, ErrorCode::Moved)));
+                return Err(Stop::Error(self.gateway.cluster.not_owner(self.source.partition(), ErrorCode::Moved)));
             }
             if self.offset < news.log_start {
                 return Err(Stop::Error(out_of_range(self.offset, news)));
@@ -173,21 +176,20 @@ impl Reading {
             if self.lost.is_some() {
                 self.push(&[], news, writer).await?;
             }
-            if self.handle.closed_only {
-                return Err(Stop::Error(self.gateway.cluster.not_owner(self.handle.id, ErrorCode::NotOwner)));
+            if !self.source.reaches_log_end() {
+                return Err(Stop::Error(self.gateway.cluster.not_owner(self.source.partition(), ErrorCode::NotOwner)));
             }
             // Cancel-safe: both only wait.
             tokio::select! {
                 biased;
                 () = writer.stopped() => return Err(Stop::PeerGone),
-                // An error means that the handle is gone, which the next look at it shows.
-                _ = self.news.changed() => {}
+                () = self.news.changed() => {}
                 refused = self.standing.lost() => return Err(Stop::Error(refused)),
             }
         }
         // The end lies in a lost range, or right after it: without this push the client would request the range again.
         if self.lost.is_some() {
-            let news = *self.news.borrow();
+            let news = self.source.bounds();
             self.push(&[], News { high_watermark: self.isolation.end(&news), ..news }, writer).await?;
         }
         Ok(())
@@ -195,15 +197,15 @@ impl Reading {
 
     async fn push_some(&mut self, news: News, writer: &mut FrameWriter) -> Result<(), Stop> {
         let span = self.offset..news.high_watermark;
-        let read = self.reader.read(&self.gateway.read, &self.handle, span, self.push_bytes).await;
-        let source = self.reader.source();
-        self.gateway.telemetry.metrics.looked_for(source == Source::Tail);
+        let read = self.reader.read(&self.gateway.read, &self.source, span, self.push_bytes).await;
+        let origin = self.reader.origin();
+        self.gateway.telemetry.metrics.looked_for(origin == Origin::Tail);
         match read.map_err(Stop::Error)? {
             Chunk::Entries(entries) => {
-                match source {
-                    Source::Tail => self.count_as(Kind::Live),
-                    Source::Copies | Source::Bucket => self.count_as(Kind::Replay),
-                    Source::Bookies => {}
+                match origin {
+                    Origin::Tail => self.count_as(Kind::Live),
+                    Origin::Copies | Origin::Bucket => self.count_as(Kind::Replay),
+                    Origin::Bookies => {}
                 }
                 let entries = self.readable(entries, &news)?;
                 self.push_in_parts(&entries, news, writer).await
@@ -284,7 +286,7 @@ impl Reading {
         }
         let aborted = match self.isolation == Isolation::Committed && news.has_aborted && !entries.is_empty() {
             true => {
-                let found = aborted_in(&self.gateway.read, &self.handle, entries, (from, self.offset)).await;
+                let found = aborted_in(&self.gateway.read, &self.source, entries, (from, self.offset)).await;
                 found.map_err(Stop::Error)?
             }
             false => Vec::new(),
@@ -302,14 +304,13 @@ impl Reading {
         let frame = Frame { payload, ..Frame::new(opcode::client::READ_BATCHES, self.request_id, &message) };
         self.gateway.telemetry.metrics.read_bytes.inc_by(frame.payload_len() as u64);
         let bytes = frame.payload_len();
-        self.handle.passed.given(bytes);
         let amount = Amount::new(bytes, records(entries, from));
-        let counters = self.handle.counters(&self.gateway.telemetry.usage);
+        let counters = self.source.count_sent(&self.gateway.telemetry.usage, bytes);
         counters.given(Door::Quic, amount);
-        counters.found_in(self.reader.source().tier(), amount);
+        counters.found_in(self.reader.origin().tier(), amount);
         self.client.given(Door::Quic, amount);
         let mut write = std::pin::pin!(writer.write(&frame));
-        if self.reader.source() != Source::Tail {
+        if self.reader.origin() != Origin::Tail {
             match tokio::time::timeout(STALL_MAX, &mut write).await {
                 Ok(written) => return written.map_err(|_| Stop::PeerGone),
                 Err(_) => self.reader.release(),

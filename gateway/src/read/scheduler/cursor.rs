@@ -18,8 +18,8 @@ use tokio::time::Instant;
 
 use super::load::{Chunk, Job, Load};
 use super::{Connection, Scheduler};
-use crate::read::{PartitionReader, ReadError, Source, skip_gap};
-use crate::storage::partition::{Handle, News};
+use crate::read::{Origin, PartitionReader, ReadError, ReadSource, skip_gap};
+use crate::storage::partition::News;
 use crate::storage::tail::CachedEntry;
 
 /// An older error is not reported. The read is repeated instead, because its cause may have been fixed.
@@ -35,11 +35,11 @@ pub struct Ready {
     pub entries: Vec<CachedEntry>,
     /// The aborted transactions that touch [start, end). None: they have not been looked up.
     pub aborted: Option<Arc<[Aborted]>>,
-    pub source: Source,
+    pub origin: Origin,
 }
 
 pub(super) struct Cursor {
-    handle: Arc<Handle>,
+    source: ReadSource,
     /// As of the last fetch.
     news: News,
     committed: bool,
@@ -67,7 +67,7 @@ enum State {
 
 impl Ready {
     fn nothing(start: Offset) -> Self {
-        Self { start, end: Offset::MAX, entries: Vec::new(), aborted: Some(Arc::default()), source: Source::Bookies }
+        Self { start, end: Offset::MAX, entries: Vec::new(), aborted: Some(Arc::default()), origin: Origin::Bookies }
     }
 }
 
@@ -83,9 +83,9 @@ fn prefix(entries: &[CachedEntry], start: Offset, bytes_max: usize) -> &[CachedE
 }
 
 impl Cursor {
-    pub fn new(handle: Arc<Handle>, news: News, committed: bool, offset: Offset) -> Self {
+    pub fn new(source: ReadSource, news: News, committed: bool, offset: Offset) -> Self {
         Self {
-            handle,
+            source,
             news,
             committed,
             from: offset,
@@ -100,14 +100,13 @@ impl Cursor {
     }
 
     /// Moves to the offset of a fetch. False: the cursor cannot serve it, because the consumer has seeked or the leader changed.
-    pub fn seek(&mut self, handle: &Arc<Handle>, news: News, committed: bool, offset: Offset) -> bool {
+    pub fn seek(&mut self, source: &ReadSource, news: News, committed: bool, offset: Offset) -> bool {
         self.collect();
-        // A handle for another leader's closed segments is created for each request, and all of them are alike.
-        let is_same = Arc::ptr_eq(&self.handle, handle) || (self.handle.closed_only && handle.closed_only);
-        if !is_same || committed != self.committed || !(self.from..=self.next).contains(&offset) {
+        if !source.continues(&self.source) || committed != self.committed || !(self.from..=self.next).contains(&offset)
+        {
             return false;
         }
-        (self.handle, self.news, self.from) = (handle.clone(), news, offset);
+        (self.source, self.news, self.from) = (source.clone(), news, offset);
         true
     }
 
@@ -135,7 +134,7 @@ impl Cursor {
             let entries = &chunk.entries[chunk.entries.partition_point(|entry| entry.end_offset <= start)..];
             if skip_gap(entries, &mut start) && start < chunk.end {
                 let (entries, aborted) = (prefix(entries, start, bytes_max).to_vec(), Some(chunk.aborted.clone()));
-                return Some(Ready { start, end: chunk.end, entries, aborted, source: chunk.source });
+                return Some(Ready { start, end: chunk.end, entries, aborted, origin: chunk.origin });
             }
             self.chunks.pop_front();
         }
@@ -193,7 +192,7 @@ impl Cursor {
         }
         let job = Job {
             path: scheduler.path.clone(),
-            handle: self.handle.clone(),
+            source: self.source.clone(),
             news: self.news,
             committed: self.committed,
             offset: self.next,

@@ -10,8 +10,8 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::read::{PartitionReader, ReadError, ReadPath, Source, aborted_in};
-use crate::storage::partition::{Handle, News};
+use crate::read::{Origin, PartitionReader, ReadError, ReadPath, ReadSource, aborted_in};
+use crate::storage::partition::News;
 use crate::storage::tail::CachedEntry;
 
 /// Charged for a chunk beside its batches: its cursor and reader. Bounds the number of tiny chunks.
@@ -29,13 +29,13 @@ pub(super) struct Chunk {
     pub entries: Vec<CachedEntry>,
     /// The aborted transactions that touch [start, end). Empty without `read_committed`.
     pub aborted: Arc<[Aborted]>,
-    pub source: Source,
+    pub origin: Origin,
 }
 
 /// What to read.
 pub(super) struct Job {
     pub path: Arc<ReadPath>,
-    pub handle: Arc<Handle>,
+    pub source: ReadSource,
     pub news: News,
     pub committed: bool,
     pub offset: Offset,
@@ -99,8 +99,8 @@ impl Job {
         let mut span = self.offset..self.news.high_watermark;
         self.reader.limit_bookie_reads(self.bytes_max);
         self.reader.set_committed(self.committed);
-        let found = self.reader.next_after_gap(&self.path, &self.handle, &mut span, self.bytes_max).await?;
-        let (start, source, mut entries) = (span.start, self.reader.source(), found.unwrap_or_default());
+        let found = self.reader.next_after_gap(&self.path, &self.source, &mut span, self.bytes_max).await?;
+        let (start, origin, mut entries) = (span.start, self.reader.origin(), found.unwrap_or_default());
         let stable = if self.committed { self.news.last_stable } else { Offset::MAX };
         let end = entries.last().map_or(start, |last| last.end_offset.min(stable)).max(start);
         if start == end {
@@ -108,9 +108,9 @@ impl Job {
         }
         // Here and not in the fetch, because the lookup can go to bookies or the bucket.
         let aborted = match self.committed && self.news.has_aborted && start < end {
-            true => aborted_in(&self.path, &self.handle, &entries, (start, end)).await?,
+            true => aborted_in(&self.path, &self.source, &entries, (start, end)).await?,
             false => Vec::new(),
         };
-        Ok(Chunk { start, end, entries, aborted: aborted.into(), source })
+        Ok(Chunk { start, end, entries, aborted: aborted.into(), origin })
     }
 }

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::cursor::{Cursor, Ready};
 use super::{Connection, Cursors, IDLE_CONTENDED, Scheduler};
-use crate::read::{ReadError, Source, skip_gap};
-use crate::storage::partition::{Handle, News};
+use crate::read::{Origin, ReadError, ReadSource, skip_gap};
+use crate::storage::partition::News;
 use crate::storage::tail::CachedEntry;
 
 /// The smallest estimate for a load: the bucket is read in whole blocks.
@@ -49,18 +49,18 @@ impl Replays {
     /// None: the records have to be loaded.
     pub fn lookup(
         &mut self,
-        handle: &Arc<Handle>,
+        source: &ReadSource,
         (news, committed): (News, bool),
         offset: Offset,
         bytes_max: usize,
     ) -> Result<Option<Ready>, ReadError> {
-        let (id, path, pass) = (handle.id, &self.scheduler.path, self.pass);
+        let (id, path, pass) = (source.partition(), &self.scheduler.path, self.pass);
         let open = &mut self.connection.cursors.lock().open;
         let mut found = None;
         match open.get_mut(&id) {
             // The request names the partition twice. Two offsets would cancel each other's loads.
             Some(cursor) if cursor.requested == pass && cursor.from != offset => return Ok(None),
-            Some(cursor) => match cursor.seek(handle, news, committed, offset) {
+            Some(cursor) => match cursor.seek(source, news, committed, offset) {
                 true => found = cursor.ready(bytes_max),
                 false => drop(open.remove(&id)),
             },
@@ -68,7 +68,7 @@ impl Replays {
         }
         if found.is_some() {
             path.metrics.looked_for(false);
-        } else if let Some(ready) = self.tail(handle, (news, committed), offset, bytes_max) {
+        } else if let Some(ready) = self.tail(source, (news, committed), offset, bytes_max) {
             path.metrics.looked_for(true);
             open.remove(&id);
             return Ok(Some(ready));
@@ -77,7 +77,7 @@ impl Replays {
             open.remove(&id);
             return outcome.map(Some);
         }
-        let cursor = open.entry(id).or_insert_with(|| Cursor::new(handle.clone(), news, committed, offset));
+        let cursor = open.entry(id).or_insert_with(|| Cursor::new(source.clone(), news, committed, offset));
         if std::mem::replace(&mut cursor.requested, pass) != pass {
             self.requested.push(id);
         }
@@ -88,22 +88,23 @@ impl Replays {
     /// What the tail cache has at `offset`.
     pub fn tail(
         &self,
-        handle: &Handle,
+        source: &ReadSource,
         (news, committed): (News, bool),
         offset: Offset,
         bytes_max: usize,
     ) -> Option<Ready> {
         // Cached entries of another leader's partition can be from this gateway's own term, and never acknowledged.
-        if handle.closed_only {
+        if !source.is_leader() {
             return None;
         }
-        let mut entries = self.scheduler.path.storage.tail.read(handle.id, offset, news.high_watermark, bytes_max)?;
+        let mut entries =
+            self.scheduler.path.storage.tail.read(source.partition(), offset, news.high_watermark, bytes_max)?;
         if committed {
             CachedEntry::hide_aborted(&mut entries);
         }
         let mut start = offset;
         let has_record = skip_gap(&entries, &mut start);
-        has_record.then_some(Ready { start, end: Offset::MAX, entries, aborted: None, source: Source::Tail })
+        has_record.then_some(Ready { start, end: Offset::MAX, entries, aborted: None, origin: Origin::Tail })
     }
 
     /// The response holds the partition's records up to `offset`, exclusive.

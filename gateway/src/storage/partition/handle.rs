@@ -8,7 +8,6 @@ use tokio::sync::{Semaphore, watch};
 
 use esker_gateway_core::partition::Phase;
 use esker_gateway_core::producers::Transactions;
-use esker_metadata_core::PartitionRecord;
 use esker_types::{Epoch, Offset, PartitionId, Time, TopicId};
 
 use super::mirror_report::MirrorReport;
@@ -24,8 +23,6 @@ pub struct Handle {
     pub topic: TopicId,
     /// Bytes that may still be appended before something is answered. Producers wait here, and so does their stream.
     pub room: Arc<Semaphore>,
-    /// Another gateway owns the partition: only closed segments can be read here, and the news never change.
-    pub closed_only: bool,
     pub queue: QueueSlot,
     rules: RwLock<BatchRules>,
     news: watch::Sender<News>,
@@ -86,7 +83,6 @@ impl Handle {
             queue: QueueSlot::default(),
             rules: RwLock::default(),
             room: Arc::new(Semaphore::new(room)),
-            closed_only: false,
             news: watch::Sender::new(news),
             state_bytes: AtomicUsize::new(0),
             open_bytes: AtomicU64::new(0),
@@ -97,25 +93,6 @@ impl Handle {
             mirror_report: Mutex::default(),
             mirror_streams: AtomicU64::new(0),
         }
-    }
-
-    /// For reading the closed segments of a partition that another gateway owns, up to `end`.
-    pub fn closed(record: &PartitionRecord, end: Offset) -> Self {
-        let PartitionRecord { id, topic, epoch, log_start, .. } = *record;
-        let phase = Phase::Ready { epoch };
-        let news = News {
-            phase,
-            epoch,
-            high_watermark: end,
-            last_stable: end,
-            decided: end,
-            // Nobody here knows better.
-            has_aborted: true,
-            log_start,
-            gone: false,
-            deleted: false,
-        };
-        Self { closed_only: true, news: watch::Sender::new(news), ..Self::new(id, topic, 0) }
     }
 
     pub fn counters(&self, usage: &Usage) -> &Arc<Counters> {
