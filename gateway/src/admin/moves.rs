@@ -22,6 +22,7 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 const MOVE: LeaderApi = LeaderApi {
     opcode: opcode::gateway::MOVE,
     timeout: MOVE_TIMEOUT.saturating_add(Duration::from_secs(2)),
+    not_sent: ErrorCode::NotOwner,
     no_response: ErrorCode::TimedOutUnknown,
 };
 const READY_WAIT: Duration = Duration::from_secs(5);

@@ -25,14 +25,16 @@ pub enum Leader {
 pub struct LeaderApi {
     pub opcode: u16,
     pub timeout: Duration,
-    /// The error if the request was sent and its outcome is unknown. A request that was not sent fails with `NotOwner`.
+    /// The error if the leader cannot be reached.
+    pub not_sent: ErrorCode,
+    /// The error if the request was sent and its outcome is unknown.
     pub no_response: ErrorCode,
 }
 
 impl LeaderApi {
     /// For requests that can be repeated.
     pub const fn new(opcode: u16, timeout: Duration) -> Self {
-        Self { opcode, timeout, no_response: ErrorCode::NotOwner }
+        Self { opcode, timeout, not_sent: ErrorCode::NotOwner, no_response: ErrorCode::NotOwner }
     }
 }
 
@@ -75,7 +77,7 @@ impl Cluster {
         called.map_err(|error| match error {
             RpcError::Remote(error) => error,
             error => {
-                let code = if error.may_have_applied() { api.no_response } else { ErrorCode::NotOwner };
+                let code = if error.may_have_applied() { api.no_response } else { api.not_sent };
                 ErrorInfo::new(code, format!("the gateway at {address} is unreachable: {error}"))
             }
         })

@@ -91,10 +91,7 @@ pub async fn send(
     };
     let quota = Allowance { security: gateway.security.clone(), principal, client: CLIENT.to_owned() };
     quota.admit(QuotaKind::ProduceBytes, batch.bytes().len()).await;
-    let appended = match gateway.cluster.is_ours(partition) {
-        true => append_here(gateway, partition, batch.into_bytes()).await,
-        false => peers::forward(gateway, partition, batch.into_bytes()).await,
-    };
+    let appended = peers::forward(gateway, partition, batch.into_bytes()).await;
     let Err(error) = appended else { return Forwarded::Committed };
     match error.error_code() {
         Some(ErrorCode::BatchTooLarge | ErrorCode::InvalidBatch | ErrorCode::UnsupportedCompression) => {

@@ -24,6 +24,7 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 pub(super) const TRANSACTION: LeaderApi = LeaderApi {
     opcode: opcode::gateway::TRANSACTION,
     timeout: Duration::from_secs(10),
+    not_sent: ErrorCode::CoordinatorUnavailable,
     no_response: ErrorCode::CoordinatorUnavailable,
 };
 /// Producers wait for this answer, and ask again by themselves.
