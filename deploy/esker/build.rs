@@ -1,22 +1,15 @@
-//! Says what is built: `ESKER_TITLE`, and `ESKER_COMMIT`, which is empty unless it is built from a checkout for others (`--profile dist`):
-//! while one works on it, each commit would cost minutes of building.
+//! Sets `ESKER_TITLE`, and `ESKER_COMMIT`, which is empty outside a checkout.
 
 use std::path::Path;
 use std::process::Command;
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    let (version, commit) = (env!("CARGO_PKG_VERSION"), if is_for_others() { commit() } else { None });
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), commit());
     let target = std::env::var("TARGET").unwrap_or_default();
     let title = commit.as_ref().map(|(commit, date)| format!("{version} ({commit} {date}, {target})"));
     println!("cargo::rustc-env=ESKER_TITLE={}", title.as_deref().unwrap_or(version));
     println!("cargo::rustc-env=ESKER_COMMIT={}", commit.unwrap_or_default().0);
-}
-
-/// The profile's name is only in the folder: `dist/build/esker-HASH/out`.
-fn is_for_others() -> bool {
-    let out = std::env::var_os("OUT_DIR").unwrap_or_default();
-    Path::new(&out).ancestors().nth(3).is_some_and(|profile| profile.ends_with("dist"))
 }
 
 fn commit() -> Option<(String, String)> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::http::Request;
+use esker_net::BoxFuture;
 use esker_text::pem;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -91,32 +92,34 @@ impl Door {
     }
 
     /// Until cancelled.
-    pub async fn serve(self, console: Console, cancel: CancellationToken) {
-        let Self { listener, tls, .. } = self;
-        if let Some(tls) = tls.clone() {
-            let files = vec![tls.cert.clone(), tls.key.clone()];
-            tokio::spawn(esker_net::follow_files(files, cancel.clone(), move || tls.renew()));
-        }
-        let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        let accept = async {
-            loop {
-                let Ok(place) = room.clone().acquire_owned().await else { return };
-                let (stream, peer) = match listener.accept().await {
-                    Ok(accepted) => accepted,
-                    Err(error) => {
-                        tracing::warn!(%error, "the console cannot accept a connection");
-                        tokio::time::sleep(Duration::from_secs(1)).await;
-                        continue;
-                    }
-                };
-                let (console, tls, cancel) = (console.clone(), tls.clone(), cancel.clone());
-                tokio::spawn(async move {
-                    cancel.run_until_cancelled(timeout(LIFE, connection(stream, peer, tls, console))).await;
-                    drop(place);
-                });
+    pub fn serve(self, console: Console, cancel: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Self { listener, tls, .. } = self;
+            if let Some(tls) = tls.clone() {
+                let files = vec![tls.cert.clone(), tls.key.clone()];
+                tokio::spawn(esker_net::follow_files(files, cancel.clone(), move || tls.renew()));
             }
-        };
-        cancel.run_until_cancelled(accept).await;
+            let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+            let accept = async {
+                loop {
+                    let Ok(place) = room.clone().acquire_owned().await else { return };
+                    let (stream, peer) = match listener.accept().await {
+                        Ok(accepted) => accepted,
+                        Err(error) => {
+                            tracing::warn!(%error, "the console cannot accept a connection");
+                            tokio::time::sleep(Duration::from_secs(1)).await;
+                            continue;
+                        }
+                    };
+                    let (console, tls, cancel) = (console.clone(), tls.clone(), cancel.clone());
+                    tokio::spawn(async move {
+                        cancel.run_until_cancelled(timeout(LIFE, connection(stream, peer, tls, console))).await;
+                        drop(place);
+                    });
+                }
+            };
+            cancel.run_until_cancelled(accept).await;
+        })
     }
 }
 

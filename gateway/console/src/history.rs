@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use esker_client::native::{SubscriptionName, UsageBy};
 use esker_client::{Admin, Backlog};
+use esker_display::events::now_ms;
 use parking_lot::Mutex;
 
-use crate::events::now_ms;
 use crate::gather::gather;
 
 const INTERVAL: Duration = Duration::from_secs(10);

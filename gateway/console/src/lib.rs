@@ -5,14 +5,12 @@
 //!
 //! [`Console::answer`] answers one request, for whoever has an HTTP server already; [`Door`] is one.
 
-pub mod acl;
 mod api;
-pub mod bill;
 mod caller;
 mod console;
 mod door;
 mod draw;
-pub mod events;
+mod escape;
 mod form;
 mod fresh;
 mod gather;
@@ -23,13 +21,10 @@ mod keys;
 mod link;
 mod pages;
 mod public_url;
-pub mod record;
 mod records;
 mod scan;
 mod segments;
 mod sessions;
-pub mod start;
-pub mod text;
 mod trouble;
 mod xlsx;
 

@@ -8,11 +8,11 @@ use esker_client::native::{
     Bill, ClusterStatus, GroupInfo, SubscriptionInfo, SubscriptionName, TopicInfo, Usage, UsageBy,
 };
 use esker_client::{Backlog, Client, ClientConfig, DeadLetters, Error, ErrorCode, Identity};
+use esker_display::bill;
+use esker_display::events::{self, Event};
 use parking_lot::Mutex;
 
-use crate::bill;
 use crate::draw::cluster::by_number;
-use crate::events::{self, Event};
 use crate::fresh::Fresh;
 use crate::growth::Growth;
 use crate::history::{History, Subject, Values};

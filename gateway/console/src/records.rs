@@ -104,7 +104,7 @@ pub async fn read(client: &Client, topic: &str, partition: u32, at: At, count: u
 /// Whether each record can be sent as it is.
 pub fn whole(topic: &str, partition: u32, records: &[StoredRecord]) -> Result<(), Trouble> {
     let Some(large) = records.iter().find(|record| size(record) > BYTES_MAX) else { return Ok(()) };
-    let (bytes, offset) = (crate::text::bytes(size(large)), large.offset);
+    let (bytes, offset) = (esker_display::text::bytes(size(large)), large.offset);
     let command = format!("esker consume {topic} --partition {partition} --from offset:{offset} --max 1 --format raw");
     let message =
         format!("the record at offset {offset} has {bytes}, which exceeds the console's limit; run `{command}`");

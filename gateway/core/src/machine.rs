@@ -6,7 +6,7 @@
 //!                  └──────── replay ────────┘   by the next owner, or after a failed append
 //! ```
 //! [`Machine`] is what a guest implements, [`Running`] gathers its appends into batches, and [`replay`] reads them back. The
-//! shell around them (`gateway/src/coordinators/host`, and `bench/sim` with a clock of its own) owns the partition's log.
+//! shell around them (`gateway/services/src/coordinators/host`, and `bench/sim` with a clock of its own) owns the partition's log.
 
 mod gather;
 mod log;

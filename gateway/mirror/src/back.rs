@@ -12,6 +12,7 @@ use esker_client::Held;
 use esker_client::native::{MirrorChange, MirrorState};
 use esker_gateway_core::mirror::{Command, Step};
 use esker_types::Offset;
+use futures_util::future::LocalBoxFuture;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -79,20 +80,22 @@ impl Wait {
 impl Mirror {
     /// Lifts the fence and copies until `cancel`, or until the topics are no longer promoted. With `finish` it first makes
     /// the target's topics read-only, and returns after it has copied the rest and the group offsets.
-    pub async fn back(
-        &self,
-        patterns: &[String],
+    pub fn back<'a>(
+        &'a self,
+        patterns: &'a [String],
         finish: bool,
         dry_run: bool,
-        cancel: &CancellationToken,
-        progress: Progress<'_>,
-    ) -> Result<()> {
-        // Cancel-safe: the checks change nothing.
-        let planned = cancel.run_until_cancelled(Box::pin(self.plan_back(patterns, finish, progress))).await;
-        let Some(plan) = planned.filter(|_| !cancel.is_cancelled()).transpose()? else {
-            return Err(Error::Rejected("interrupted; nothing was changed".to_owned()));
-        };
-        self.apply(&plan, dry_run, cancel, progress).await
+        cancel: &'a CancellationToken,
+        progress: Progress<'a>,
+    ) -> LocalBoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            // Cancel-safe: the checks change nothing.
+            let planned = cancel.run_until_cancelled(Box::pin(self.plan_back(patterns, finish, progress))).await;
+            let Some(plan) = planned.filter(|_| !cancel.is_cancelled()).transpose()? else {
+                return Err(Error::Rejected("interrupted; nothing was changed".to_owned()));
+            };
+            self.apply(&plan, dry_run, cancel, progress).await
+        })
     }
 
     async fn plan_back(&self, patterns: &[String], finish: bool, progress: Progress<'_>) -> Result<Plan> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use esker_client::Held;
 use esker_client::native::MirrorState;
 use esker_types::condition::Spoken;
+use futures_util::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -39,21 +40,23 @@ struct Problems(BTreeMap<&'static str, BTreeSet<String>>);
 
 impl Mirror {
     /// Copies records, group offsets, topic configs, ACLs and quotas until `cancel`. Errors are logged and retried.
-    pub async fn run(&self, metrics: Metrics, cancel: CancellationToken) {
-        let mut membership = Membership::new(self.target.clone(), self.config.group.clone());
-        let running = Mutex::new(BTreeMap::new());
-        let (leads, leading) = watch::channel(false);
-        // Cancel safe: every step of the loops can be repeated by another process.
-        tokio::select! {
-            biased;
-            () = cancel.cancelled() => {}
-            () = self.assign(&mut membership, &running, &metrics, leads) => {}
-            () = self.synchronize(&metrics, leading) => {}
-            () = self.report(&running, &metrics) => {}
-        }
-        running.lock().clear();
-        // After the timeout, the other processes take over on their own.
-        let _ = timeout(LEAVE_TIMEOUT, membership.leave()).await;
+    pub fn run(&self, metrics: Metrics, cancel: CancellationToken) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mut membership = Membership::new(self.target.clone(), self.config.group.clone());
+            let running = Mutex::new(BTreeMap::new());
+            let (leads, leading) = watch::channel(false);
+            // Cancel safe: every step of the loops can be repeated by another process.
+            tokio::select! {
+                biased;
+                () = cancel.cancelled() => {}
+                () = self.assign(&mut membership, &running, &metrics, leads) => {}
+                () = self.synchronize(&metrics, leading) => {}
+                () = self.report(&running, &metrics) => {}
+            }
+            running.lock().clear();
+            // After the timeout, the other processes take over on their own.
+            let _ = timeout(LEAVE_TIMEOUT, membership.leave()).await;
+        })
     }
 
     /// Keeps one task for each partition of this process's share.

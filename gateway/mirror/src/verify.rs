@@ -9,6 +9,7 @@ use esker_client::native::MirrorState;
 use esker_kafka::code;
 use esker_types::Offset;
 use esker_wire::batch::{Batch, BatchHeader, Record};
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
@@ -50,12 +51,18 @@ pub struct Pair<'a> {
 
 impl Mirror {
     /// Compares the topics that match, or all. `done` is called for each partition.
-    pub async fn verify(&self, patterns: &[String], done: &(dyn Fn(&Verified) + Sync)) -> Result<Vec<Verified>> {
-        let topics = self.select(patterns).await?;
-        if topics.is_empty() {
-            return Err(Error::Rejected("the target has no mirror topic of this source".to_owned()));
-        }
-        self.verify_topics(&topics, done).await
+    pub fn verify<'a>(
+        &'a self,
+        patterns: &'a [String],
+        done: &'a (dyn Fn(&Verified) + Sync),
+    ) -> LocalBoxFuture<'a, Result<Vec<Verified>>> {
+        Box::pin(async move {
+            let topics = self.select(patterns).await?;
+            if topics.is_empty() {
+                return Err(Error::Rejected("the target has no mirror topic of this source".to_owned()));
+            }
+            self.verify_topics(&topics, done).await
+        })
     }
 
     pub(crate) async fn verify_topics(

@@ -1,14 +1,7 @@
 //! A gateway as a whole: what is started, in which order, and how it is stopped.
 
-mod conditions;
-mod forwarding;
-mod holds;
-mod memory;
-mod mirrors;
 mod parts;
-mod restored;
 mod stop;
-mod subscriptions;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,9 +9,21 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use esker_gateway_api::listeners::internal::Internal;
+use esker_gateway_api::listeners::kafka::{self, KafkaDoor};
+use esker_gateway_api::listeners::native::{self, ClientCertificates, Door, EndpointError};
+use esker_gateway_data::cluster::keeper::{self, RegisterError};
+use esker_gateway_data::config::{Config, KAFKA, Rights};
+use esker_gateway_data::gateway::Gateway;
+use esker_gateway_data::storage::bucket::{Bucket, Guard};
+use esker_gateway_services::coordinators::groups::{GroupMetrics, Groups};
+use esker_gateway_services::coordinators::transactions::Transactions;
+use esker_gateway_services::monitoring::{conditions, memory, restored, subscriptions};
+use esker_gateway_services::queues::{QueueMetrics, Queues};
+use esker_gateway_services::tiering::points::Points;
 use esker_metadata_client::{Board, MetadataStore, View};
 use esker_metadata_core::{GatewayAddresses, ListenerAddress};
-use esker_net::{Address, ListenError, Network, follow_files, serve};
+use esker_net::{Address, ListenError, Network, follow_files};
 use esker_threads::Bulk;
 use esker_types::{ClusterId, GatewayId, SessionId};
 use futures_util::future::BoxFuture;
@@ -27,17 +32,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::parts::Parts;
-use crate::cluster::keeper::{self, RegisterError};
-use crate::config::{Config, KAFKA, Rights};
-use crate::coordinators::groups::{GroupMetrics, Groups};
-use crate::coordinators::transactions::Transactions;
-use crate::gateway::Gateway;
-use crate::listeners::internal::Internal;
-use crate::listeners::kafka::{self, KafkaDoor};
-use crate::listeners::native::{self, ClientCertificates, Door, EndpointError};
-use crate::queues::{QueueMetrics, Queues};
-use crate::storage::bucket::{Bucket, Guard};
-use crate::tiering::points::Points;
 
 /// What a gateway is given.
 pub struct Deps<'a> {
@@ -105,7 +99,7 @@ const REGISTER_WAIT: Duration = Duration::from_secs(20);
 impl Server {
     /// Opens the doors and registers. At return the gateway is in metadata and will be given partitions.
     ///
-    /// The future is boxed so that the gateway's tasks are compiled once, in this crate and at its optimisation level, and not in each caller.
+    /// The future is boxed so that it is compiled once, and not in each caller.
     #[inline(never)]
     pub fn start(
         config: Config,
@@ -190,13 +184,9 @@ impl Server {
         let queues = Queues::new(gateway.clone(), queue_metrics, server.tasks.clone(), server.cancel.child_token());
         let points =
             Points { gateway: gateway.clone(), groups: groups.clone(), transactions: transactions.clone(), key };
-        let internal = Arc::new(Internal {
-            gateway,
-            transactions: transactions.clone(),
-            points: points.clone(),
-            queues: queues.clone(),
-        });
-        server.tasks.spawn(serve(listener, internal, server.cancel.child_token()));
+        let internal =
+            Internal { gateway, transactions: transactions.clone(), points: points.clone(), queues: queues.clone() };
+        server.tasks.spawn(internal.serve(listener, server.cancel.child_token()));
         let questions = parts.run(identity);
         server.tasks.spawn(transactions.clone().run(questions));
         server.tasks.spawn(groups.clone().run());

@@ -4,6 +4,33 @@ use esker_bookie_client::{BookieClient, ClientConfig};
 use esker_bookie_core::recovery::RecoveryLimits;
 use esker_cache::Budget;
 use esker_gateway_core::partition;
+use esker_gateway_data::admission::Admission;
+use esker_gateway_data::clock::{Ages, Clock};
+use esker_gateway_data::cluster::keeper::{Keeper, Registration};
+use esker_gateway_data::cluster::load::Meter;
+use esker_gateway_data::cluster::round::Round;
+use esker_gateway_data::cluster::{Cluster, reborn};
+use esker_gateway_data::config::Config;
+use esker_gateway_data::gateway::Gateway;
+use esker_gateway_data::read::ReadPath;
+use esker_gateway_data::security::{Security, audit_log, rights};
+use esker_gateway_data::storage::bucket::Bucket;
+use esker_gateway_data::storage::pace::Pace;
+use esker_gateway_data::storage::partition::Handles;
+use esker_gateway_data::storage::tail::TailCache;
+use esker_gateway_data::storage::{Storage, sizes};
+use esker_gateway_data::telemetry::Telemetry;
+use esker_gateway_data::telemetry::metrics::Metrics;
+use esker_gateway_data::telemetry::usage::{Everywhere, Usage};
+use esker_gateway_data::write::WritePath;
+use esker_gateway_data::write::asks::{Asked, Asks};
+use esker_gateway_data::write::producer_ids::ProducerIds;
+use esker_gateway_data::write::shard::proposer::{self, Proposer};
+use esker_gateway_data::write::shard::transfers::Transfers;
+use esker_gateway_data::write::shard::{self, Services, Shards};
+use esker_gateway_services::monitoring::conditions;
+use esker_gateway_services::tiering::compaction::passes::Passes;
+use esker_gateway_services::tiering::{compaction, offload};
 use esker_metadata_client::{Board, MetadataStore, View};
 use esker_net::{Network, Pool};
 use esker_threads::Bulk;
@@ -12,39 +39,6 @@ use prometheus_client::registry::Registry;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-use crate::admission::Admission;
-use crate::clock::{Ages, Clock};
-use crate::cluster::Cluster;
-use crate::cluster::keeper::{Keeper, Registration};
-use crate::cluster::load::Meter;
-use crate::cluster::reborn;
-use crate::cluster::round::Round;
-use crate::config::Config;
-use crate::gateway::Gateway;
-use crate::read::ReadPath;
-use crate::security::Security;
-use crate::security::audit_log;
-use crate::security::rights;
-use crate::server::conditions;
-use crate::storage::Storage;
-use crate::storage::bucket::Bucket;
-use crate::storage::pace::Pace;
-use crate::storage::partition::Handles;
-use crate::storage::sizes;
-use crate::storage::tail::TailCache;
-use crate::telemetry::Telemetry;
-use crate::telemetry::metrics::Metrics;
-use crate::telemetry::usage::{Everywhere, Usage};
-use crate::tiering::compaction;
-use crate::tiering::compaction::passes::Passes;
-use crate::tiering::offload;
-use crate::write::WritePath;
-use crate::write::asks::{Asked, Asks};
-use crate::write::producer_ids::ProducerIds;
-use crate::write::shard::proposer::{self, Proposer};
-use crate::write::shard::transfers::Transfers;
-use crate::write::shard::{self, Services, Shards};
 
 /// Everything that runs, wired up but not started.
 pub struct Parts {
@@ -142,7 +136,7 @@ impl Parts {
             bucket,
             replay_threads,
             offload_threads: Bulk::for_offload(),
-            pace: Pace::new(),
+            pace: Pace::default(),
         });
         let cluster = Arc::new(Cluster {
             boot: network.identity().boot,
@@ -226,8 +220,8 @@ impl Parts {
             async move { audit_log::run(&auditing.security.audit, &auditing.cluster, &auditing.write, stop).await },
         );
         tasks.spawn(gateway.telemetry.board.clone().watch_quorum(gateway.cluster.store.clone(), cancel.clone()));
-        tasks.spawn(crate::tiering::release::run(gateway.clone(), cancel.clone()));
-        tasks.spawn(crate::tiering::purge::run(gateway.clone(), cancel.clone()));
+        tasks.spawn(esker_gateway_services::tiering::release::run(gateway.clone(), cancel.clone()));
+        tasks.spawn(esker_gateway_services::tiering::purge::run(gateway.clone(), cancel.clone()));
         // Topics that stay on bookies are few where there is a bucket.
         let memory = gateway.config.objects.clean_memory.as_usize();
         let on_bookies = if gateway.storage.bucket.is_some() { memory / 8 } else { memory };

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use esker_gateway_api::admin::moves::move_here;
+use esker_gateway_data::gateway::Gateway;
+use esker_gateway_data::write::shard::Control;
 use esker_metadata_core::{Command, DrainGateway, ExpireSession};
 use esker_types::{ErrorCode, PartitionId, SessionId};
 use futures_util::stream::{self, StreamExt};
@@ -10,9 +13,6 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Server;
-use crate::admin::moves::move_here;
-use crate::gateway::Gateway;
-use crate::write::shard::Control;
 
 /// Moves under way at once.
 const PARALLEL: usize = 64;

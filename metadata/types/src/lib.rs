@@ -40,5 +40,5 @@ pub use object::{ObjectKey, PageKey};
 pub use rules::{AllRules, Rule, Rules};
 pub use segment::{Member, Quorum, SegmentPrologue};
 pub use time::{Time, WallMs};
-pub use units::{ByteCount, Interval};
+pub use units::{ByteCount, Interval, format_bytes};
 pub use zones::Zones;

@@ -191,6 +191,13 @@ impl JsonSchema for Interval {
     }
 }
 
+/// A size for people, such as `1.5 GiB`. It is rounded, unlike the text of a [`ByteCount`].
+pub fn format_bytes(bytes: f64) -> String {
+    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)].map(|(name, bits)| (name, 2f64.powi(bits)));
+    let unit = units.into_iter().find(|(_, unit)| bytes >= *unit);
+    unit.map_or_else(|| format!("{bytes:.0} B"), |(name, unit)| format!("{:.1} {name}", bytes / unit))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use esker_cli::args::{Config, RoleName, Show};
+use esker_cli::commands::{connect, table};
+use esker_cli::config::{Layers, load, read, show};
 use esker_client::ErrorCode;
 use esker_types::about::{About, AskAbout, SettingInfo};
 use rustls::pki_types::pem::PemObject;
@@ -12,9 +15,6 @@ use serde::Serialize;
 use serde_json::json;
 use toml::Value;
 
-use super::{connect, table};
-use crate::args::{Config, RoleName, Show};
-use crate::config::{Layers, load, read, show};
 use crate::roles::{BookieFile, GatewayFile, MetadataFile};
 
 /// Settings of these names are files that a node opens when it starts.
@@ -119,22 +119,12 @@ async fn in_force(node: &str, args: &Show) -> Result<()> {
         }
         return Ok(());
     }
-    print!("{}", lines(shown.iter().copied()));
+    print!("{}", table::settings(shown.iter().copied()));
     let more = settings.len() - shown.len();
     if more > 0 {
         eprintln!("{name} runs esker {build}; `--all` shows {more} more keys, which have their defaults");
     }
     Ok(())
-}
-
-/// A table for people.
-pub fn lines<'a>(settings: impl Iterator<Item = &'a SettingInfo>) -> String {
-    let row = |setting: &SettingInfo| {
-        let SettingInfo { key, value, source, place, .. } = setting;
-        let value = if value.is_empty() { "-" } else { value };
-        vec![key.clone(), value.to_owned(), if place.is_empty() { source.clone() } else { place.clone() }]
-    };
-    table::lines(&["KEY", "VALUE", "FROM"], &settings.map(row).collect::<Vec<_>>())
 }
 
 /// The role whose table the file has.

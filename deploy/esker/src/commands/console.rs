@@ -1,13 +1,12 @@
 //! `esker console`: pages about a cluster, on one's own machine.
 
 use anyhow::{Result, bail};
+use esker_cli::args::Console as Args;
+use esker_cli::commands::connect;
 use esker_client::ClientConfig;
 use esker_console::{Console, Door};
+use esker_runtime::process::asked_to_stop;
 use tokio_util::sync::CancellationToken;
-
-use super::connect;
-use crate::args::Console as Args;
-use crate::roles::asked_to_stop;
 
 pub async fn run(args: Args) -> Result<()> {
     let tls = match (&args.tls_cert, &args.tls_key) {

@@ -11,14 +11,12 @@ use esker_cache::store::StoreMetrics;
 use esker_cache::{Class, Kind, Store, StoreConfig, config};
 use esker_cache_core::backup::BackupName;
 use esker_cache_core::claim::Claim;
+use esker_cli::args::Recover;
+use esker_cli::commands::table::{self, moment};
 use esker_metadata_core::{LostRange, State, feature};
-use esker_types::{ClusterId, Interval, Quorum};
-use serde_json::json;
-
-use super::table::{self, moment};
-use crate::args::Recover;
-use crate::roles;
+use esker_types::{ClusterId, Interval};
 use point::Source;
+use serde_json::json;
 use target::Target;
 
 const INCARNATION_MAX: u8 = u8::MAX;
@@ -133,7 +131,7 @@ async fn refuse_if_running(args: &Recover, store: &Store, base: &Base) -> Result
         return Ok(());
     }
     eprintln!("checking for {} that the original cluster is not running", args.probe_timeout);
-    if let Some(node) = store.probe_cluster(roles::boot_id()?, args.probe_timeout.0).await? {
+    if let Some(node) = store.probe_cluster(esker_runtime::metadata_client::boot_id()?, args.probe_timeout.0).await? {
         bail!(
             "the original cluster is still running: its metadata node {node:?} replied through the bucket. For a drill \
              or a replay add --read-only; to replace the cluster, stop it first"
@@ -150,7 +148,7 @@ async fn refuse_if_running(args: &Recover, store: &Store, base: &Base) -> Result
 /// Only what is looked at behind the claim can be built on: from here on what is left of the former cluster deletes
 /// nothing. What it may still write stands below its own life's number, where nothing is ever written over.
 async fn claim(store: &Store, cluster: ClusterId, incarnation: u8) -> Result<u8> {
-    let mut claim = Claim { cluster, incarnation, by: roles::boot_id()? };
+    let mut claim = Claim { cluster, incarnation, by: esker_runtime::metadata_client::boot_id()? };
     while !is_first(store, &claim).await? {
         claim.incarnation = above(claim.incarnation)?;
     }
@@ -282,12 +280,4 @@ fn print(plan: &Plan, json: bool) -> Result<()> {
     }
     point::print_loss(plan);
     Ok(())
-}
-
-/// `W/A`: copies, and how many must be on disk before the ack.
-pub fn quorum_of_topics(text: &str) -> Result<Quorum> {
-    let wrong = || anyhow!("{text}: expected WRITE/ACK quorums, for example 3/2 or 1/1");
-    let (write, ack) = text.split_once('/').ok_or_else(wrong)?;
-    let quorum = Quorum { write: write.parse().map_err(|_| wrong())?, ack: ack.parse().map_err(|_| wrong())? };
-    if quorum.is_valid() { Ok(quorum) } else { Err(wrong()) }
 }

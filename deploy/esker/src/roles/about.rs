@@ -4,17 +4,16 @@ use std::io::Write;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use esker_cli::machine;
 use esker_net::{BoxFuture, ConnectionCtx, Network, Service, refusal};
-use esker_program::machine;
-use esker_program::recent::Recent;
+use esker_runtime::build;
+use esker_runtime::http::Door;
+use esker_runtime::recent::Recent;
 use esker_types::about::{About, AskAbout, SettingInfo};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Frame, Role, opcode};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-
-use crate::build;
-use crate::http::Door;
 
 /// Compressed series that are longer would not fit into an answer with the rest.
 const METRICS_MAX: usize = 700 << 10;
@@ -48,7 +47,7 @@ impl Process {
         let settings = settings.iter().filter(|setting| concerns(role, &setting.key)).cloned().collect();
         let metrics = if ask.metrics { door.metrics().ok().and_then(|text| packed(&text).ok()) } else { None };
         About {
-            build: build::TITLE.to_owned(),
+            build: build::get().title.to_owned(),
             process: boot,
             settings,
             machine: machine::facts(),

@@ -132,8 +132,8 @@ fn allocated(dir: &Path, depth: u32) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Layers, in_force, load};
     use crate::roles::files::StandaloneFile;
+    use esker_cli::config::{Layers, in_force, load};
 
     const GIB: u64 = 1 << 30;
 

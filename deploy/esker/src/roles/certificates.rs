@@ -5,13 +5,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use esker_metadata_client::Board;
 use esker_metadata_core::conditions;
+use esker_runtime::node::NodeConfig;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
-
-use super::node::NodeConfig;
 
 /// As often as the servers reload the files.
 const LOOK_EVERY: Duration = Duration::from_secs(10);

@@ -1,10 +1,9 @@
 //! What stands in a role's configuration file: a table for the process, and one for the role.
 
+use esker_cli::config::{Idle, RoleConfig};
+use esker_runtime::node::NodeConfig;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use super::node::NodeConfig;
-use crate::config::{Idle, RoleConfig};
 
 /// Configuration of `esker metadata`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

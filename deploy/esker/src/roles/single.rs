@@ -3,24 +3,23 @@
 use std::sync::Arc;
 
 use anyhow::Result;
+use esker_cli::args::Role;
+use esker_cli::config::{Layers, RoleConfig, in_force, load};
 use esker_metadata_client::{RemoteStore, View};
+use esker_runtime::http::{Door, Readiness};
+use esker_runtime::metadata_client::{follow_certificates, links, metadata_store};
+use esker_runtime::node::NodeConfig;
+use esker_runtime::process::{self, until_stopped};
+use esker_runtime::{limits, logging};
 use esker_types::Role as NodeRole;
 use esker_types::about::SettingInfo;
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
 use super::about::Process;
-use super::cache_sizes;
 use super::certificates::Certificates;
-use super::console;
 use super::files::{BookieFile, GatewayFile, MetadataFile};
-use super::metadata_client::{follow_certificates, links, metadata_store};
-use super::node::NodeConfig;
-use super::process::{self, until_stopped};
-use crate::args::Role;
-use crate::config::{Layers, RoleConfig, in_force, load};
-use crate::http::{Door, Readiness};
-use crate::{limits, logging};
+use super::{cache_sizes, console};
 
 /// A role's configuration, and whence each setting comes.
 pub struct Configured<C> {

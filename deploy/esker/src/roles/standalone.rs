@@ -7,30 +7,27 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use esker_bookie::Server as Bookie;
+use esker_cli::args::Standalone;
+use esker_cli::certificate::certificate;
+use esker_cli::config::{Layers, in_force, load};
 use esker_client::Trust;
 use esker_gateway::Server as Gateway;
 use esker_metadata::{Birth, Server as Metadata};
 use esker_metadata_client::{RemoteStore, View};
 use esker_net::{Hub, Identity, NetConfig, Network, TlsConfig};
+use esker_runtime::http::{Door, Readiness};
+use esker_runtime::metadata_client::{boot_id, metadata_store, tls};
+use esker_runtime::node::TlsPaths;
+use esker_runtime::{limits, logging, process};
 use esker_types::about::SettingInfo;
 use esker_types::{BootId, Quorum, Role};
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
 use super::about::Process;
-use super::cache_sizes;
 use super::certificates::Certificates;
-use super::console;
 use super::files::StandaloneFile;
-use super::metadata_client::{boot_id, metadata_store, tls};
-use super::node::TlsPaths;
-use super::process;
-use crate::args::Standalone;
-use crate::certificate::certificate;
-use crate::config::{Layers, in_force, load};
-use crate::http::{Door, Readiness};
-use crate::limits;
-use crate::logging;
+use super::{cache_sizes, console};
 
 pub const METADATA_LINK: &str = "inproc:metadata";
 const GATEWAY_LINK: &str = "inproc:gateway";
@@ -69,7 +66,11 @@ pub async fn standalone(args: Standalone) -> Result<()> {
     }
     if door.address().ip().is_loopback() {
         let ca = args.data.join(AUTHORITY);
-        door.show(console::of_gateway(&[], &roles.gateway, Trust::CaFile(ca), true, public_url)?);
+        let console = console::of_gateway(&[], &roles.gateway, Trust::CaFile(ca), true, public_url)?;
+        door.show(Arc::new(move |request| {
+            let console = console.clone();
+            Box::pin(async move { console.answer(request).await })
+        }));
         banner.push(format!("console: open http://{} in a browser", door.address()));
     }
     banner.push(format!("data and certificates are in {}; stop with Ctrl-C", args.data.display()));

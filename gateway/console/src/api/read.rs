@@ -4,6 +4,9 @@ use axum::extract::Path;
 use axum::response::Response;
 use esker_client::PartitionLag;
 use esker_client::native::{ClusterStatus, GroupInfo, SegmentInfo};
+use esker_display::events::now_ms;
+use esker_display::record;
+use esker_display::start::typed;
 use esker_types::{ClusterId, ConditionInfo};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -11,13 +14,10 @@ use serde_json::{Value, json};
 use super::answer;
 use crate::caller::Caller;
 use crate::draw::segments::state;
-use crate::events::now_ms;
 use crate::form::Params;
 use crate::pages::{Pager, TOPICS_MAX, find_groups, find_topics};
-use crate::record;
 use crate::records::{At, RECORDS_MAX, read, whole};
 use crate::segments::newest;
-use crate::start::typed;
 use crate::trouble::Trouble;
 
 const GROUPS_MAX: usize = 50;
@@ -51,7 +51,8 @@ pub async fn events(caller: Caller) -> Result<Response, Trouble> {
 pub async fn bill(caller: Caller, Params(asked): Params<Listed>) -> Result<Response, Trouble> {
     let bill = caller.link.bill().await?;
     let pager = Pager::new(asked.page, bill.rows.len(), TOPICS_MAX);
-    let rows: Vec<_> = pager.cut(&bill.rows, TOPICS_MAX).iter().map(|row| crate::bill::document(&bill, row)).collect();
+    let rows: Vec<_> =
+        pager.cut(&bill.rows, TOPICS_MAX).iter().map(|row| esker_display::bill::document(&bill, row)).collect();
     Ok(answer(&json!({ "topics": rows, "silent": bill.silent, "page": pager.page, "pages": pager.pages })))
 }
 

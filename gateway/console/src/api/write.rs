@@ -4,13 +4,13 @@ use axum::extract::Path;
 use axum::response::Response;
 use bytes::Bytes;
 use esker_client::Start;
+use esker_display::start::typed;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::answer;
 use crate::caller::Caller;
-use crate::start::typed;
 use crate::trouble::Trouble;
 
 fn parse<T: DeserializeOwned>(body: &Bytes) -> Result<T, Trouble> {

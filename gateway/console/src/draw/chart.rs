@@ -2,8 +2,9 @@
 
 use std::fmt::Write;
 
+use esker_display::text;
+
 use crate::history::Values;
-use crate::text;
 
 const WIDTH: f64 = 600.0;
 const HEIGHT: f64 = 100.0;

@@ -1,14 +1,14 @@
 use axum::Extension;
 use axum::response::Response;
 use esker_client::native::{AclInfo, FilterAcls};
+use esker_display::acl::{ALLOW, DENY, OPERATIONS, named, number, resource, spell};
+use esker_display::text::link;
 use serde::Deserialize;
 
 use super::sheet::{Cell, Field, Listing, Panel, Sheet, Table, rejected};
 use super::{render, see_other};
-use crate::acl::{ALLOW, DENY, OPERATIONS, named, number, resource, spell};
 use crate::caller::Caller;
 use crate::form::{Form, Params};
-use crate::text::link;
 use crate::trouble::Trouble;
 
 static COLUMNS: [&str; 6] = ["Principal", "Permission", "Operation", "Resource", "Host", "Action"];

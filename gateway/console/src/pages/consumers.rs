@@ -4,13 +4,13 @@ use axum::extract::Path;
 use axum::response::Response;
 use esker_client::native::{GroupInfo, is_redrive_position};
 use esker_client::{Admin, Error, ErrorCode};
+use esker_display::text::{count, link, number};
 
 use super::sheet::{Cell, Listing, Sheet, Table};
 use super::{group, groups, render, subscriptions, tabs};
 use crate::caller::Caller;
 use crate::form::Params;
 use crate::gather::gather;
-use crate::text::{count, link, number};
 use crate::trouble::Trouble;
 
 pub async fn show(

@@ -1,6 +1,7 @@
 use askama::Template;
 use axum::response::Response;
 use esker_client::native::{Bill, BillRow, Usage};
+use esker_display::{bill, text};
 
 use super::render;
 use super::sheet::{Cell, Listing, Table};
@@ -8,7 +9,6 @@ use super::top::Top;
 use crate::caller::Caller;
 use crate::form::Params;
 use crate::trouble::Trouble;
-use crate::{bill, text};
 
 #[derive(Template)]
 #[template(path = "costs.html")]

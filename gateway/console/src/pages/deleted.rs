@@ -4,6 +4,7 @@ use axum::Extension;
 use axum::response::Response;
 use esker_client::UndeleteOptions;
 use esker_client::native::DeletedTopic;
+use esker_display::text::{link, second};
 use esker_types::TopicId;
 use serde::Deserialize;
 
@@ -11,7 +12,6 @@ use super::sheet::{Cell, Field, Listing, Panel, Sheet, Table, rejected};
 use super::{render, see_other, tabs};
 use crate::caller::Caller;
 use crate::form::{Form, Params};
-use crate::text::{link, second};
 use crate::trouble::Trouble;
 
 #[derive(Deserialize)]

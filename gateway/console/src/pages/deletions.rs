@@ -4,12 +4,12 @@ use axum::Extension;
 use axum::extract::Path;
 use axum::response::Response;
 use esker_client::native::{Deletion, UndeleteRecords};
+use esker_display::text::{link, number, second};
 
 use super::sheet::{Cell, Field, Listing, Panel, Sheet, Table, rejected};
 use super::{render, see_other, tabs};
 use crate::caller::Caller;
 use crate::form::{Form, Params};
-use crate::text::{link, number, second};
 use crate::trouble::Trouble;
 
 const NOTICES: [(&str, &str); 3] = [

@@ -5,18 +5,17 @@ use axum::Extension;
 use axum::response::Response;
 use esker_client::native::{GroupInfo, GroupMember};
 use esker_client::{OffsetChange, PartitionLag, Start};
+use esker_display::start::typed;
+use esker_display::text::{link, number};
 use serde::Deserialize;
 
 use super::sheet::{Cell, Listing, Panel, Sheet, Table};
-use super::tabs;
 use super::top::Top;
-use super::{render, see_other};
+use super::{render, see_other, tabs};
 use crate::caller::Caller;
 use crate::draw::chart::Chart;
 use crate::form::{Form, Params};
 use crate::history::Subject;
-use crate::start::typed;
-use crate::text::{link, number};
 use crate::trouble::Trouble;
 
 /// Rows of a preview.

@@ -1,13 +1,13 @@
 use askama::Template;
 use axum::response::Response;
 use esker_client::native::GroupInfo;
+use esker_display::text;
 
 use super::render;
 use super::sheet::{Cell, Listing, Table};
 use super::top::Top;
 use crate::caller::Caller;
 use crate::form::Params;
-use crate::text;
 use crate::trouble::Trouble;
 
 #[derive(Template)]

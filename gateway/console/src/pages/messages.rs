@@ -7,6 +7,8 @@ use axum::extract::Path;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use esker_client::Start;
+use esker_display::start::typed;
+use esker_display::text::{self, link, moment};
 use serde::Deserialize;
 
 use super::render;
@@ -16,8 +18,6 @@ use crate::caller::Caller;
 use crate::form::Params;
 use crate::records::{At, RECORDS_MAX, read, whole};
 use crate::scan::{Cursor, Filter, Hit, PARTITIONS_MAX, Part, Scan, Step};
-use crate::start::typed;
-use crate::text::{self, link, moment};
 use crate::trouble::Trouble;
 
 pub mod export;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use esker_client::native::{Bill, GroupInfo, Usage};
+use esker_display::{bill, text};
 use esker_types::usage::Flow;
 
 use crate::link::Link;
-use crate::{bill, text};
 
 pub struct Figure {
     pub title: &'static str,

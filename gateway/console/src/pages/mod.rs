@@ -32,10 +32,10 @@ use axum::Router;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use esker_display::text;
 
 use self::subscriptions::actions;
 use crate::caller::Callers;
-use crate::text;
 use crate::trouble::{ENDED, Trouble};
 
 pub use groups::find as find_groups;

@@ -1,6 +1,7 @@
 use askama::Template;
 use axum::response::Response;
 use esker_client::native::ClusterStatus;
+use esker_display::text;
 
 use super::meter::{Figure, figures};
 use super::render;
@@ -10,7 +11,6 @@ use crate::draw::chart::Chart;
 use crate::draw::cluster::{self, Stage};
 use crate::history::Subject;
 use crate::link::Topic;
-use crate::text;
 use crate::trouble::Trouble;
 
 #[derive(Template)]

@@ -7,13 +7,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use esker_client::{Delivered, Header, ProducerConfig, Record};
+use esker_display::text::link;
 use serde::de::IgnoredAny;
 
 use super::sheet::{Field, Panel, Sheet, rejected};
 use super::{render, tabs};
 use crate::caller::Caller;
 use crate::form::Form;
-use crate::text::link;
 use crate::trouble::Trouble;
 
 /// Shorter than the time for a response, so that the page can say whether the record may be stored.

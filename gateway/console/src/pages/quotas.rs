@@ -1,6 +1,7 @@
 use axum::Extension;
 use axum::response::Response;
 use esker_client::native::{QuotaInfo, QuotaRate};
+use esker_display::text::{self, link};
 use esker_types::ByteCount;
 use serde::Deserialize;
 
@@ -8,7 +9,6 @@ use super::sheet::{Cell, Field, Listing, Panel, Sheet, Table, rejected};
 use super::{render, see_other};
 use crate::caller::Caller;
 use crate::form::{Form, Params};
-use crate::text::{self, link};
 use crate::trouble::Trouble;
 
 /// Kafka's key, its label and its unit.

@@ -5,13 +5,13 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::Path;
 use axum::response::Response;
+use esker_display::text::{link, meaning};
 use esker_types::{ByteCount, Interval};
 
 use super::sheet::{Field, Listing, Panel, Sheet, rejected};
 use super::{render, see_other, tabs};
 use crate::caller::Caller;
 use crate::form::{Form, Params};
-use crate::text::{link, meaning};
 use crate::trouble::Trouble;
 
 /// Starts the name of a field that holds a topic config.

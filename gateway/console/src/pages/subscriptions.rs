@@ -8,6 +8,7 @@ use askama::Template;
 use axum::response::Response;
 use esker_client::native::{SubscriptionInfo, SubscriptionPartition, is_redrive_position};
 use esker_client::{Admin, Backlog, DeadLetters};
+use esker_display::text::{self, link, number};
 use serde::Deserialize;
 
 use super::render;
@@ -18,7 +19,6 @@ use crate::caller::Caller;
 use crate::draw::chart::Chart;
 use crate::form::Params;
 use crate::gather::gather;
-use crate::text::{self, link, number};
 use crate::trouble::Trouble;
 
 #[derive(Template)]

@@ -1,4 +1,4 @@
-use crate::text::link;
+use esker_display::text::link;
 
 pub struct Tab {
     pub label: &'static str,

@@ -8,6 +8,7 @@ use esker_client::native::{
     GatewayInfo, KeyValue, Metadata, MirrorPartition, MirrorTopic, PartitionInfo, SegmentInfo, TopicInfo,
 };
 use esker_client::{Admin, Start};
+use esker_display::text::{link, meaning, number};
 use serde::Deserialize;
 
 use super::render;
@@ -21,7 +22,6 @@ use crate::form::{Form, Params};
 use crate::gather::gather;
 use crate::history::Subject;
 use crate::segments::newest;
-use crate::text::{link, meaning, number};
 use crate::trouble::Trouble;
 
 /// For one request to a leader. It may be down, and the rest of the page is useful without it.

@@ -1,6 +1,7 @@
 use askama::Template;
 use axum::response::Response;
 use esker_client::native::{Usage, UsageRow};
+use esker_display::text;
 use serde::Deserialize;
 
 use super::render;
@@ -10,7 +11,6 @@ use super::top::Top;
 use crate::caller::Caller;
 use crate::form::Params;
 use crate::link::Topic;
-use crate::text;
 use crate::trouble::Trouble;
 
 pub const TOPICS_MAX: usize = 100;

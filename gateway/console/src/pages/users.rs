@@ -3,13 +3,13 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use esker_client::native::UserInfo;
 use esker_client::{Membership, UserChange};
+use esker_display::text::link;
 use serde::Deserialize;
 
 use super::sheet::{Cell, Field, Listing, Panel, Sheet, Table, rejected};
 use super::{render, see_other};
 use crate::caller::Caller;
 use crate::form::{Form, Params};
-use crate::text::link;
 use crate::trouble::Trouble;
 
 const SUPERUSER: &str = "Superuser (in a tenant: its admin)";

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::response::Response;
+use esker_display::events::Event;
+use esker_display::text;
 use esker_types::ConditionInfo;
 use esker_types::condition::Spoken;
 use serde_json::Value;
@@ -14,10 +16,8 @@ use super::sheet::{Cell, Listing, Table};
 use super::top::Top;
 use crate::caller::Caller;
 use crate::draw::cluster;
-use crate::events::Event;
 use crate::form::Params;
 use crate::records::{At, RECORDS_MAX, read};
-use crate::text;
 use crate::trouble::Trouble;
 
 /// Where gateways write who logged in, who was refused and who changed rights.

@@ -4,7 +4,6 @@
 //! cancelled by not requesting its next step.
 
 mod cursor;
-mod filter;
 mod hit;
 mod partition;
 
@@ -17,7 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 pub use cursor::{Cursor, PARTITIONS_MAX, Span};
-pub use filter::Filter;
+pub use esker_display::filter::Filter;
 pub use hit::{Hit, Part};
 use partition::Partition;
 

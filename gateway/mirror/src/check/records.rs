@@ -7,7 +7,7 @@ use esker_client::MirrorWriter;
 use esker_gateway_core::mirror::decided;
 use esker_kafka::{describe_log_dirs, describe_producers};
 use esker_types::condition::Spoken;
-use esker_types::{AllRules, Offset};
+use esker_types::{AllRules, Offset, format_bytes};
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
 
@@ -119,7 +119,11 @@ impl Check<'_> {
         self.note(
             Level::Ok,
             "records",
-            format!("{offsets} offsets, {}, growing by {}/s in the last hour", size(bytes), size(growth)),
+            format!(
+                "{offsets} offsets, {}, growing by {}/s in the last hour",
+                format_bytes(bytes),
+                format_bytes(growth)
+            ),
         );
         let mut largest: Vec<&Partition> = partitions.iter().collect();
         largest.sort_by_key(|one| std::cmp::Reverse(one.bytes));
@@ -131,14 +135,14 @@ impl Check<'_> {
         let Some(time) = Duration::try_from_secs_f64(bytes / (rate - growth)).ok().filter(|_| rate > growth) else {
             let message = format!(
                 "the mirror would not catch up: it reads {}/s; run more processes, or raise bytes-per-second",
-                size(rate)
+                format_bytes(rate)
             );
             return self.note(Level::Warning, "time", message);
         };
         self.note(
             Level::Ok,
             "time",
-            format!("about {} to catch up, if the target accepts the sampled {}/s", Spoken(time), size(rate)),
+            format!("about {} to catch up, if the target accepts the sampled {}/s", Spoken(time), format_bytes(rate)),
         );
         let is_shorter = |ms: &str| ms.parse().is_ok_and(|ms: u64| Duration::from_millis(ms) < time);
         let short = self.with_config(|configs| {
@@ -207,10 +211,4 @@ async fn sample(source: &Source, partition: &Partition, started: Instant) -> u64
         }
     }
     bytes
-}
-
-fn size(bytes: f64) -> String {
-    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)].map(|(name, bits)| (name, 2f64.powi(bits)));
-    let unit = units.into_iter().find(|(_, unit)| bytes >= *unit);
-    unit.map_or_else(|| format!("{bytes:.0} B"), |(name, unit)| format!("{:.1} {name}", bytes / unit))
 }

@@ -13,9 +13,11 @@ fn rank(name: &str) -> u32 {
         "esker-net" | "esker-store" => 3,
         "esker-metadata-client" => 4,
         "esker-bookie-client" | "esker-cache" | "esker-client" | "esker-s3admin" | "esker-s3stub" => 5,
-        "esker-replay" | "esker-console" | "esker-mirror" => 6,
-        "esker-metadata" | "esker-bookie" | "esker-gateway" | "esker-sim" => 7,
-        "esker-bench" | "esker" => 8,
+        "esker-replay" | "esker-display" | "esker-mirror" | "esker-runtime" | "esker-gateway-data" => 6,
+        "esker-console" | "esker-cli" | "esker-gateway-services" => 7,
+        "esker-cli-records" | "esker-gateway-api" => 8,
+        "esker-metadata" | "esker-bookie" | "esker-gateway" | "esker-sim" => 9,
+        "esker-bench" | "esker" => 10,
         other => panic!("{other}: give the new crate a place in the order of dependencies"),
     }
 }
@@ -30,10 +32,14 @@ fn dependencies_point_down() {
 }
 
 #[test]
-fn the_load_generator_never_links_the_server() {
-    let servers = ["esker", "esker-gateway", "esker-bookie", "esker-metadata"];
-    let bench = manifests().into_iter().find(|m| m.name == "esker-bench").expect("esker-bench exists");
-    assert!(bench.dependencies.iter().all(|d| !servers.contains(&d.as_str())));
+fn only_the_binary_links_more_than_one_server() {
+    let servers = ["esker-gateway-data", "esker-bookie", "esker-metadata", "esker-console"];
+    for name in ["esker-bench", "esker-cli-records", "esker-sim"].into_iter().chain(servers) {
+        let linked = linked(name);
+        let bad = servers.iter().find(|server| linked.contains(**server));
+        assert!(bad.is_none(), "{name} links {bad:?}");
+    }
+    assert!(servers.iter().all(|server| linked("esker").contains(*server)), "a server was renamed");
 }
 
 /// Only gateways cache: the others reach the bucket, if at all, through `esker-store`.
@@ -79,7 +85,7 @@ fn each_heavy_library_has_one_home() {
         ("object_store", vec!["esker-store"]),
         ("aws-sdk-s3", vec!["esker-s3admin"]),
         ("kafka-protocol", vec!["esker-kafka"]),
-        ("anyhow", vec!["esker", "esker-bench"]),
+        ("anyhow", vec!["esker", "esker-runtime", "esker-cli", "esker-cli-records", "esker-bench"]),
     ];
     for manifest in manifests() {
         for (library, allowed) in &homes {

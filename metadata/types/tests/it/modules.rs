@@ -3,45 +3,31 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::workspace::{files, read, relative, root};
+use crate::workspace::{files, manifests, read, relative, root};
 
-/// Sources without a circle. More may join, none may leave.
-const SOURCES: [&str; 17] = [
-    "bench/s3stub/src",
-    "bench/src",
-    "bookie/core/src",
-    "bookie/src",
-    "cache/core/src",
-    "cache/s3admin/src",
-    "cache/src",
-    "cache/store/src",
-    "gateway/console/src",
-    "gateway/core/src",
-    "gateway/replay/src",
-    "gateway/src",
-    "gateway/wire/src",
-    "metadata/client/src",
-    "metadata/net/src",
-    "metadata/threads/src",
-    "metadata/types/src",
-];
+/// The modules that are part of a cycle today, by crate. The list must be exact, and may only shrink.
+const KNOWN_CYCLES: &[(&str, &str)] = &[];
 
 /// By module, the modules that it imports, each with a file in which it does.
 type Imports = BTreeMap<String, BTreeMap<String, String>>;
 
 #[test]
 fn modules_import_each_other_in_no_circle() {
-    let circles: Vec<String> = SOURCES
-        .iter()
-        .filter_map(|folder| {
-            let imports = imports(folder);
-            let circle = shortest_circle(&imports)?;
-            let step = |(from, to): (&String, &String)| format!("  {from} imports {to} in {}", imports[from][to]);
-            let steps: Vec<String> = circle.iter().zip(circle.iter().cycle().skip(1)).map(step).collect();
-            Some(format!("{folder}: modules that import each other in a circle:\n{}", steps.join("\n")))
-        })
-        .collect();
-    assert!(circles.is_empty(), "{}", circles.join("\n"));
+    let mut wrong = Vec::new();
+    for manifest in manifests() {
+        let imports = imports(&format!("{}/src", manifest.folder));
+        let known = KNOWN_CYCLES.iter().filter(|(folder, _)| *folder == manifest.folder);
+        let mut known: BTreeSet<&str> = known.flat_map(|(_, modules)| modules.split_whitespace()).collect();
+        for cycle in imports.keys().filter_map(|module| cycle_from(&imports, module)) {
+            if !known.remove(cycle[0].as_str()) {
+                let step = |(from, to): (&String, &String)| format!("  {from} imports {to} in {}", imports[from][to]);
+                let steps: Vec<String> = cycle.iter().zip(cycle.iter().cycle().skip(1)).map(step).collect();
+                wrong.push(format!("{}: {} is part of a cycle:\n{}", manifest.folder, cycle[0], steps.join("\n")));
+            }
+        }
+        wrong.extend(known.iter().map(|module| format!("{}: remove {module} from KNOWN_CYCLES", manifest.folder)));
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 fn imports(folder: &str) -> Imports {
@@ -214,23 +200,20 @@ fn quoted(text: &str) -> usize {
 }
 
 /// In the order of imports; the last one imports the first.
-fn shortest_circle(imports: &Imports) -> Option<Vec<String>> {
-    let back_to = |start: &String| {
-        let mut paths = VecDeque::from([vec![start.clone()]]);
-        let mut seen = BTreeSet::new();
-        while let Some(path) = paths.pop_front() {
-            for next in imports.get(path.last()?)?.keys() {
-                if next == start {
-                    return Some(path);
-                }
-                if imports.contains_key(next) && seen.insert(next) {
-                    paths.push_back(path.iter().chain([next]).cloned().collect());
-                }
+fn cycle_from(imports: &Imports, start: &String) -> Option<Vec<String>> {
+    let mut paths = VecDeque::from([vec![start.clone()]]);
+    let mut seen = BTreeSet::new();
+    while let Some(path) = paths.pop_front() {
+        for next in imports.get(path.last()?)?.keys() {
+            if next == start {
+                return Some(path);
+            }
+            if imports.contains_key(next) && seen.insert(next) {
+                paths.push_back(path.iter().chain([next]).cloned().collect());
             }
         }
-        None
-    };
-    imports.keys().filter_map(back_to).min_by_key(Vec::len)
+    }
+    None
 }
 
 #[test]

@@ -14,6 +14,7 @@ use anyhow::{Context, Result, bail};
 use esker_cache::recover::{Base, Options, Plan};
 use esker_cache::{Kind, Store};
 use esker_cache_core::backup::BackupName;
+use esker_cli::args::Recover;
 use esker_gateway_core::adopt::{Adopted, Adoption, Survey};
 use esker_metadata_core::{BookieState, Bump, Change, State};
 use esker_types::{AllRules, BookieId, PartitionId, WallMs};
@@ -25,7 +26,6 @@ use super::target::Target;
 use super::{
     above, accept_losses, claim, next_incarnation, open, preflight, refuse_if_running, seen, without_abandoned,
 };
-use crate::args::Recover;
 
 /// The value of `--from` for a cluster without a bucket.
 const NO_BUCKET: &str = "none";

@@ -7,12 +7,12 @@ use esker_cache::recover::{Base, Options, Plan, RecoveryPoint};
 use esker_cache::store::CredentialsKey;
 use esker_cache::{Error, Store};
 use esker_cache_core::point::PointName;
+use esker_cli::args::Recover;
+use esker_cli::commands::table::moment;
 use esker_metadata_core::{Change, ClusterRecord, State, feature};
 use serde_json::{Value, json};
 
 use super::seen;
-use crate::args::Recover;
-use crate::commands::table::moment;
 
 /// A point that is this much older than the newest backup is not being renewed: the longest bound, twice.
 const STALE_MS: i64 = 2 * 3_600_000;

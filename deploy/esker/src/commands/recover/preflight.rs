@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use esker_cli::args::Recover;
 
 use super::target::{Ready, Target};
-use crate::args::Recover;
 
 /// A dry run often precedes the start of the new metadata nodes.
 const DRY_RUN_PATIENCE: Duration = Duration::from_secs(2);

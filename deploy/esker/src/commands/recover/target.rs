@@ -8,6 +8,9 @@ use std::slice;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use esker_cli::args::{Quorum, Recover};
+use esker_cli::commands::quorum;
+use esker_cli::parse;
 use esker_metadata::Server;
 use esker_metadata_client::admin::{AdminAsk, AdminReply, Identify, InitCluster, ListMembers, QUORUM_SIZES};
 use esker_metadata_client::{MetadataStore, ProposeError};
@@ -18,9 +21,8 @@ use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::args::{Quorum, Recover};
-use crate::commands::{parse, quorum};
-use crate::roles::{self, METADATA_LINK};
+use crate::roles;
+use crate::roles::METADATA_LINK;
 
 /// Longest time for one piece of the state: a quorum that was made a moment ago has no leader yet.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -153,7 +155,7 @@ async fn blank(network: &Network, voters: &[String]) -> Result<()> {
     let AdminReply::Members(listed) = listed else { bail!("unexpected response from {voter}") };
     let members: BTreeSet<u64> = listed.members.iter().map(|member| member.node).collect();
     // A node that has just started may not have applied its log yet.
-    if members != met || born(&roles::metadata_store(network, voters)?).await?.is_some() {
+    if members != met || born(&esker_runtime::metadata_client::metadata_store(network, voters)?).await?.is_some() {
         return Err(occupied(voter));
     }
     Ok(())
@@ -165,7 +167,7 @@ fn occupied(voter: &str) -> anyhow::Error {
 
 /// The same server as in a standalone broker, for as long as it takes.
 async fn put_in_folder(directory: &Path, state: &State) -> Result<()> {
-    let (hub, boot) = (Hub::new(), roles::boot_id()?);
+    let (hub, boot) = (Hub::new(), esker_runtime::metadata_client::boot_id()?);
     let network =
         |role, name: &str| Network::with_hub(Identity::new(role, name, boot), NetConfig::default(), hub.clone());
     let config = esker_metadata::Config {
@@ -188,7 +190,7 @@ async fn put(network: &Network, voters: &[String], state: &State) -> Result<()> 
     let AdminReply::Born(_) = quorum::ask(network, &voters[..1], AdminAsk::Init(init), true).await? else {
         bail!("unexpected response from the node")
     };
-    let store = roles::metadata_store(network, voters)?;
+    let store = esker_runtime::metadata_client::metadata_store(network, voters)?;
     let expected = state.cluster().map(|cluster| (cluster.id, cluster.incarnation));
     for command in discard_command(state).into_iter().chain(restore_commands(state)) {
         let deadline = Instant::now() + PATIENCE;

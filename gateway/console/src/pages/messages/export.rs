@@ -6,6 +6,7 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
 use esker_client::{Client, Start, StoredRecord};
+use esker_display::{record, text};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Semaphore;
@@ -17,7 +18,6 @@ use crate::records::{At, read, whole};
 use crate::scan::{Cursor, PARTITIONS_MAX, Scan};
 use crate::trouble::Trouble;
 use crate::xlsx::{self, Workbook};
-use crate::{record, text};
 
 /// Exports that run at once, for all users. Each holds its file in memory.
 static EXPORTS: Semaphore = Semaphore::const_new(2);

@@ -1,9 +1,10 @@
 use std::ops::Range;
 
+use esker_display::text::{self, Number, link};
+
 use super::Listing;
 use crate::draw::cluster::by_number;
 use crate::pages::Pager;
-use crate::text::{self, Number, link};
 
 const ROWS_MAX: usize = 100;
 

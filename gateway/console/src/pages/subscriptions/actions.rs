@@ -6,6 +6,8 @@ use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::Response;
 use esker_client::{Error, OffsetChange, RedriveOptions, Start};
+use esker_display::start::typed;
+use esker_display::text::{count, link, number};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -15,8 +17,6 @@ use crate::form::{Form, Params};
 use crate::pages::sheet::{Cell, Field, Panel, Sheet, Table, rejected};
 use crate::pages::{group, render, see_other, settings, tabs};
 use crate::scan::Cursor;
-use crate::start::typed;
-use crate::text::{count, link, number};
 use crate::trouble::Trouble;
 
 /// Redrives that run at once, for all users.

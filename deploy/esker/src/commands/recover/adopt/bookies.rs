@@ -9,6 +9,9 @@ use esker_bookie_core::wire::{
     INVENTORY_PAGE, InventoryRequest, InventoryResponse, Read, ReadResponse, ReadStatus, SurveyRequest, SurveyResponse,
 };
 use esker_cache::recover::Base;
+use esker_cli::args::Recover;
+use esker_cli::commands::quorum;
+use esker_cli::parse;
 use esker_gateway_core::adopt::{self, Inventory, ReadFailed};
 use esker_metadata_core::{BookieState, State};
 use esker_net::{Address, Pool, RpcError};
@@ -18,9 +21,7 @@ use futures_util::future::{join_all, try_join_all};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::args::Recover;
 use crate::commands::recover::preflight;
-use crate::commands::{parse, quorum};
 
 /// A restarted bookie opens its port after it has waited 2 s for metadata.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(4);

@@ -1,11 +1,10 @@
 //! What a recovery that adopts the bookies has kept and lost.
 
 use esker_cache::recover::{Base, Plan};
+use esker_cli::commands::table::{self, moment};
 use esker_gateway_core::adopt::{Adopted, LOST_AND_FOUND, Survey};
 use esker_metadata_core::{BookieState, LostRange, State};
 use serde_json::{Value, json};
-
-use crate::commands::table::{self, moment};
 
 pub struct Report<'a> {
     /// The source, with the topics for unknown partitions.

@@ -1,0 +1,37 @@
+//! `println!` and its like for the whole program. The standard ones panic when whoever reads them has gone (`esker
+//! topic list | head`); with these the work goes on in silence, and the exit status tells how it went.
+
+use std::fmt::Arguments;
+use std::io::{ErrorKind, Write};
+
+#[macro_export]
+macro_rules! print {
+    ($($text:tt)*) => { $crate::print::fact(format_args!($($text)*)) };
+}
+
+#[macro_export]
+macro_rules! println {
+    ($($text:tt)*) => { $crate::print::fact(format_args!("{}\n", format_args!($($text)*))) };
+}
+
+#[macro_export]
+macro_rules! eprintln {
+    ($($text:tt)*) => { $crate::print::tell(format_args!("{}\n", format_args!($($text)*))) };
+}
+
+/// To stdout. Facts that can't be written for another reason than that nobody wants them end the program: a list with a
+/// gap must not pass for a whole one.
+pub fn fact(text: Arguments<'_>) {
+    match std::io::stdout().lock().write_fmt(text) {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+            tell(format_args!("esker: can't write to stdout: {error}\n"));
+            std::process::exit(1);
+        }
+        _ => {}
+    }
+}
+
+/// To stderr, for people.
+pub fn tell(text: Arguments<'_>) {
+    let _ = std::io::stderr().lock().write_fmt(text);
+}
