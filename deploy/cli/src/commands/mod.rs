@@ -21,6 +21,7 @@ pub mod profile;
 pub mod quorum;
 mod quota;
 mod recovery_point;
+mod releases;
 mod segment;
 mod subscription;
 pub mod table;

@@ -12,6 +12,7 @@ use esker_types::{ClusterId, Role};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::releases::Releases;
 use super::{bill, check, connect, events, plan, table, tls, voters};
 use crate::args::{Cluster, Quorum};
 use crate::parse;
@@ -181,9 +182,13 @@ async fn turned_away(network: &Network, server: &Address) -> Result<()> {
 }
 
 async fn status(connect: &crate::args::Connect, json: bool) -> Result<()> {
-    let status = connect::connect(connect).await?.admin().cluster_status().await?;
+    let admin = connect::connect(connect).await?.admin();
+    let status = admin.cluster_status().await?;
+    let releases = Releases::of(&admin, &status).await;
     if json {
-        println!("{}", document(&status));
+        let mut document = document(&status);
+        releases.add_to(&mut document);
+        println!("{document}");
         return Ok(());
     }
     let id = cluster_id(&status);
@@ -238,9 +243,12 @@ async fn status(connect: &crate::args::Connect, json: bool) -> Result<()> {
             table::count(g.partitions, "partition"),
         ]);
     }
+    for row in &mut rows {
+        row.push(releases.cell(&row[0], &row[1]));
+    }
     let zones = status.metadata.iter().map(|_| "").chain(status.bookies.iter().map(|b| b.zone.as_str()));
     let zones = zones.chain(status.gateways.iter().map(|g| g.zone.as_str()));
-    super::zones::print_table(&["ROLE", "NAME", "STATE", "ADDRESS", "HAS"], rows, zones);
+    super::zones::print_table(&["ROLE", "NAME", "STATE", "ADDRESS", "HAS", "RELEASE"], rows, zones);
     if let Some(summary) = super::zones::summary(&status.bookies) {
         println!("{summary}");
     }

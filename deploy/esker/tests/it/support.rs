@@ -11,7 +11,11 @@ use esker_bench::cluster::process::RoleProcess;
 use esker_bench::cluster::{Spec, ports};
 use esker_types::random::Rng;
 
-pub const ESKER: &str = env!("CARGO_BIN_EXE_esker");
+/// `ESKER_UNDER_TEST` names another build, such as the packaged one.
+pub const ESKER: &str = match option_env!("ESKER_UNDER_TEST") {
+    Some(path) => path,
+    None => env!("CARGO_BIN_EXE_esker"),
+};
 /// By default a bookie writes 64 MiB of zeros at each start, and reads them at the next one. This suite starts hundreds.
 const FEW_ZEROS: &str = "bookie.journal.prepare-bytes=2MiB";
 

@@ -85,6 +85,17 @@ async fn the_loss_of_one_zone_stops_nothing_and_the_loss_of_two_pages() {
             status if status.contains("a 2/2, b 1/1, c 1/1; acks span two zones") => Ok(()),
             status => Err(status),
         });
+        until_ok("the status shows the release of every node", || {
+            let json = text(&cluster, &["cluster", "status", "--json"]);
+            let status: serde_json::Value = serde_json::from_str(&json).expect("JSON");
+            let mut nodes =
+                ["metadata", "bookies", "gateways"].into_iter().flat_map(|role| status[role].as_array().expect(role));
+            let ours = (Some(env!("CARGO_PKG_VERSION")), env!("ESKER_COMMIT"));
+            nodes
+                .all(|node| (node["release"].as_str(), node["commit"].as_str().unwrap_or("")) == ours)
+                .then_some(())
+                .ok_or(json)
+        });
         for (role, node, zone) in [("bookie", "bookie-4", " c"), ("gateway", "gateway-2", " b")] {
             let list = text(&cluster, &[role, "list"]);
             assert!(list.lines().next().is_some_and(|head| head.ends_with("ZONE")), "{list}");

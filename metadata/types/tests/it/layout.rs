@@ -49,3 +49,19 @@ fn no_large_or_binary_files() {
         }
     }
 }
+
+#[test]
+fn programs_chart_and_manual_name_one_release() {
+    let after = |file: &str, key: &str| {
+        let text = read(&root().join(file));
+        text.lines().find_map(|line| line.strip_prefix(key)).expect(key).trim_matches(['"', ';']).to_owned()
+    };
+    let release = after("deploy/esker/Cargo.toml", "version = ");
+    let chart = "deploy/helm/esker/Chart.yaml";
+    for (file, key) in [("bench/Cargo.toml", "version = "), (chart, "version: "), (chart, "appVersion: ")] {
+        assert_eq!(after(file, key), release, "{file}");
+    }
+    let newest = after("metadata/core/src/feature.rs", "pub const VERSION_MAX: u32 = ");
+    let row = format!("| {release} | {newest} |");
+    assert!(read(&root().join("deploy/docs/upgrade.md")).contains(&row), "upgrade.md has no row {row}");
+}
