@@ -66,7 +66,7 @@ clients() { bench/kafka/run "$target" --help | sed '/^usage:/,$d'; }
 
 build() {
     step "build"
-    cargo build --release --bins
+    cargo build --release --bins --examples
     # Gigabytes of the build still wait for the disk, and every fsync of a server would wait behind them.
     sync
 }

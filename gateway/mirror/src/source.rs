@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use esker_kafka::{Request, Response, metadata};
+use esker_kafka::{Api, Request, Response, metadata};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -120,11 +120,12 @@ impl Source {
     fn with_sasl_hint(&self, error: SourceError) -> SourceError {
         match error {
             // A SASL listener responds to ApiVersions, and closes the connection at any other request.
-            SourceError::Unreachable { address, reason }
-                if self.0.endpoint.sasl.is_none() && reason.contains("Metadata") =>
+            SourceError::Unreachable { address, during: during @ Some(Api::Metadata), reason }
+                if self.0.endpoint.sasl.is_none() =>
             {
                 SourceError::Unreachable {
                     address,
+                    during,
                     reason: format!("{reason}; if the listener uses SASL, set `login`"),
                 }
             }

@@ -227,13 +227,32 @@ fn valid(api: Api, version: i16, random: &mut Rng) -> Request {
             let group_ids = vec![format!("new-{group}")];
             Request::ConsumerGroupDescribe(consumer_group_describe::Request { group_ids, ..Default::default() })
         }
-        share if share.name().contains("Share") => kafka_share_client::valid(share, topic, group, member, random),
-        other => match kafka_rights_fuzz::valid(other, topic.clone(), random) {
-            Some(request) => request,
-            None => {
-                kafka_transactions_fuzz::valid(other, topic, group, offset, random).expect("one about transactions")
-            }
-        },
+        Api::ShareGroupHeartbeat
+        | Api::ShareFetch
+        | Api::ShareAcknowledge
+        | Api::DescribeShareGroupOffsets
+        | Api::AlterShareGroupOffsets
+        | Api::DeleteShareGroupOffsets
+        | Api::ShareGroupDescribe => kafka_share_client::valid(api, topic, group, member, random),
+        Api::SaslHandshake
+        | Api::SaslAuthenticate
+        | Api::DescribeAcls
+        | Api::CreateAcls
+        | Api::DeleteAcls
+        | Api::DescribeClientQuotas
+        | Api::AlterClientQuotas
+        | Api::DescribeUserScramCredentials
+        | Api::AlterUserScramCredentials => kafka_rights_fuzz::valid(api, topic, random).expect("an API of security"),
+        Api::AddPartitionsToTxn
+        | Api::AddOffsetsToTxn
+        | Api::EndTxn
+        | Api::TxnOffsetCommit
+        | Api::DescribeProducers
+        | Api::DescribeTransactions
+        | Api::WriteTxnMarkers
+        | Api::ListTransactions => {
+            kafka_transactions_fuzz::valid(api, topic, group, offset, random).expect("an API of transactions")
+        }
     }
 }
 

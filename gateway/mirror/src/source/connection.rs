@@ -52,7 +52,8 @@ pub struct Connection {
 impl Connection {
     /// Connects and negotiates versions. Certificates are read each time, so that renewed ones take effect.
     pub async fn open(address: &str, tls: Option<&Tls>, buffers: Buffers) -> Result<Self, SourceError> {
-        let unreachable = |reason: String| SourceError::Unreachable { address: address.to_owned(), reason };
+        let unreachable =
+            |reason: String| SourceError::Unreachable { address: address.to_owned(), during: None, reason };
         let socket = within(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
         let socket = socket.map_err(|error| unreachable(format!("cannot connect: {error}")))?;
         socket.set_nodelay(true).map_err(|error| unreachable(error.to_string()))?;
@@ -176,7 +177,7 @@ impl Connection {
             io::ErrorKind::UnexpectedEof => format!("the broker closed the connection during {}", api.name()),
             _ => format!("{} failed: {error}", api.name()),
         };
-        SourceError::Unreachable { address, reason }
+        SourceError::Unreachable { address, during: Some(api), reason }
     }
 }
 
@@ -188,6 +189,7 @@ async fn secure(address: &str, tls: &Tls, socket: TcpStream) -> Result<impl Stre
     within(CONNECT_TIMEOUT, connector.connect(name, socket)).await.map_err(|error| match error.kind() {
         io::ErrorKind::InvalidData => failed(format!("TLS failed: {}", tls::explain(&error))),
         _ => SourceError::Unreachable {
+            during: None,
             address: address.to_owned(),
             reason: format!("the TLS handshake failed: {error}; check that the listener uses TLS"),
         },

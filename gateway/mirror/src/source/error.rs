@@ -1,6 +1,6 @@
 //! Errors of requests to the source.
 
-use esker_kafka::{bounded, code};
+use esker_kafka::{Api, bounded, code};
 
 pub const BROKER_NOT_AVAILABLE: i16 = 8;
 pub const REPLICA_NOT_AVAILABLE: i16 = 9;
@@ -16,7 +16,7 @@ const DENIED: [i16; 3] =
 pub enum SourceError {
     /// The connection failed or timed out. The request may have been executed.
     #[error("{address}: {reason}")]
-    Unreachable { address: String, reason: String },
+    Unreachable { address: String, during: Option<Api>, reason: String },
     /// TLS or SASL failed.
     #[error("{address}: {reason}")]
     Authentication { address: String, reason: String },
