@@ -31,6 +31,7 @@ impl State {
     pub fn zones(&self) -> Zones {
         let stays = |bookie: &BookieRecord| bookie.state != BookieState::Draining && !bookie.instance.is_nil();
         Zones::new(self.bookies().map(|bookie| (bookie.id, bookie.zone.as_str(), stays(bookie))))
+            .with_starts(self.bookies().map(|bookie| (bookie.id, bookie.boot_no)))
     }
 
     /// Closed segments of a partition that nobody can read before a bookie comes back, oldest first.

@@ -21,6 +21,8 @@ pub struct Zones {
     leaving: BTreeSet<BookieId>,
     /// Distinct zones of `staying`.
     count: usize,
+    /// How often each bookie has started.
+    starts: BTreeMap<BookieId, u64>,
 }
 
 impl Zones {
@@ -36,6 +38,15 @@ impl Zones {
             zones.leaving.extend((!stays).then_some(id));
         }
         Self { count: names.len(), ..zones }
+    }
+
+    pub fn with_starts(self, starts: impl IntoIterator<Item = (BookieId, u64)>) -> Self {
+        Self { starts: starts.into_iter().collect(), ..self }
+    }
+
+    /// A number that changes when one of these members restarts.
+    pub fn starts_of(&self, members: &[Member]) -> u64 {
+        members.iter().filter_map(|member| self.starts.get(&member.bookie).copied()).fold(0, u64::wrapping_add)
     }
 
     /// The cluster has enough zones to survive the loss of one.

@@ -20,8 +20,10 @@ pub(super) struct Writing<R: Rules> {
     /// [`Writing::poll`].
     pub owner: Owner<R>,
     opened_at: Time,
-    /// Narrower than the topic wants: to be replaced when a bookie returns.
+    /// Narrower than the topic wants, or a member has restarted: to be replaced when enough bookies are running.
     degraded: bool,
+    /// `Zones::starts_of` its members when it opened.
+    member_starts: u64,
     /// One zone holds an ack quorum of its members.
     misplaced: bool,
     /// First entry of the last complete snapshot.
@@ -55,6 +57,7 @@ impl<R: Rules> Writing<R> {
             owner: Owner::start(common.spec(open), epoch, limits),
             opened_at: now,
             degraded: false,
+            member_starts: common.zones.starts_of(&open.members),
             misplaced: false,
             snap: NO_SNAPSHOT,
             snapshot_at: 0,
@@ -72,6 +75,8 @@ impl<R: Rules> Writing<R> {
     pub fn check_placement(&mut self, common: &Common) {
         let spec = self.owner.spec();
         self.degraded = spec.quorum.write < common.full_width();
+        // Recovery does not trust a restarted member (R83). If a zone is lost next, it would wait for that zone's member.
+        self.degraded |= common.zones.is_enforced() && common.zones.starts_of(&spec.members) != self.member_starts;
         self.misplaced = common.zones.is_misplaced(spec.quorum, &spec.members) && R::holds(Rule::MisplacedRolls);
         self.misplaced |= common.zones.blocks_drain(spec.quorum, &spec.members);
     }

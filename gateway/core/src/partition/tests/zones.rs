@@ -40,3 +40,20 @@ fn a_segment_as_wide_as_the_zones_allow_is_not_degraded() {
     desk.ok(3, 1, 2);
     assert_eq!(desk.tick(8_000), [""; 0]);
 }
+
+#[test]
+fn an_idle_segment_is_rolled_after_a_member_has_restarted() {
+    let restart = |names: [&str; 4], bookie| {
+        let zones = Zones::new((1..).zip(names).map(|(id, zone)| (BookieId(id), zone, true)));
+        let mut desk = Desk::new().opened(1);
+        desk.ok(3, 1, 2);
+        let mut effects = desk.event(Event::Zones(Arc::new(zones.with_starts([(BookieId(bookie), 1)]))));
+        if effects.is_empty() {
+            effects = desk.tick(8_000);
+        }
+        effects
+    };
+    assert_eq!(restart(["a", "b", "c", "a"], 2), ["pick 3 without []"]);
+    assert_eq!(restart(["a", "b", "c", "a"], 4), [""; 0], "bookie 4 is not a member");
+    assert_eq!(restart(["a", "b", "b", "a"], 2), [""; 0], "two zones have no guarantee");
+}
