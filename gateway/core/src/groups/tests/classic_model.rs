@@ -247,7 +247,7 @@ impl Model {
 #[test]
 fn classic_groups_survive_whatever_happens() {
     let (mut stable_checks, mut grants) = (0, 0);
-    for seed in 0..400 {
+    for seed in 0..800 {
         let run = std::panic::catch_unwind(|| {
             let mut model = Model::new(seed);
             (0..400).for_each(|_| model.step());
