@@ -1,5 +1,5 @@
 //! Questions of partitions and machines about transactions, on their way to whoever answers them. Who asks need not know where that
-//! is; [`crate::coordinators::transactions`] does.
+//! is; the transaction service does.
 
 use esker_gateway_core::ask::{Answer, Question};
 use tokio::sync::{mpsc, oneshot};

@@ -1,5 +1,5 @@
 //! Transactions at this gateway: who coordinates which transactional id, and the way there. The coordinators live in [`crate::coordinators::host`],
-//! one for each partition of the internal topic that this gateway owns; [`asking`] carries questions between them and partitions.
+//! one for each partition of the internal topic that this gateway owns; `routing` carries questions between them and partitions.
 
 mod guest;
 mod hanging;
