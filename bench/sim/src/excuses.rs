@@ -1,6 +1,6 @@
 //! The faults of a run that SAFETY.md lists under "Not guaranteed". No other fault excuses a violation.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use esker_types::{PartitionId, SegmentId};
 
@@ -12,6 +12,8 @@ pub struct Excuses {
     pub shortened: BTreeSet<SegmentId>,
     /// Segments whose recovery timed out waiting for an intact member. This alone excuses nothing.
     pub unconfirmed: BTreeSet<SegmentId>,
+    /// Segments that the operator forced closed, with the number of replicas that they were closed on.
+    pub forced: BTreeMap<SegmentId, usize>,
 }
 
 impl Excuses {

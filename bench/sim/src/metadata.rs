@@ -140,7 +140,9 @@ impl<R: Rules> World<R> {
             if result.is_err() && matches!(command, Command::Roll(_) | Command::Open(_) | Command::Handover(_)) {
                 self.cases.hit(Case::StaleCommandRejected);
             }
-            if result.is_ok() && matches!(command, Command::ForceClose(_)) {
+            if let (Ok(_), Command::ForceClose(forced)) = (result, command) {
+                let segment = SegmentId { partition: forced.partition, n: forced.close.n };
+                self.oracle.excuses.forced.insert(segment, forced.close.holders.len());
                 self.cases.hit(Case::ForceClosed);
             }
             if result.is_err() && matches!(command, Command::Handover(_)) {

@@ -217,7 +217,8 @@ impl Oracle {
     /// At the moment of an ack: some segment holds the offset on an ack quorum of its own members.
     pub fn ack_has_quorum(&self, segment: SegmentId, members: &[InstanceId], ack: usize, offset: Offset) -> bool {
         let holds = |m: &&InstanceId| self.synced.get(&(segment, **m)).is_some_and(|s| s.end_offset > offset);
-        members.iter().filter(holds).count() >= ack
+        let required = self.excuses.forced.get(&segment).map_or(ack, |holders| (*holders).clamp(1, ack));
+        members.iter().filter(holds).count() >= required
     }
 
     /// A reader was given a record.

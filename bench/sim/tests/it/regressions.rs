@@ -84,3 +84,9 @@ fn a_rolled_back_disk_keeps_the_fence_of_a_closed_segment() {
 fn a_range_declared_lost_is_no_gap_in_a_mirror() {
     assert!(assert_clean(&as_found(1_125_899_906_843_772)).count(Case::ForceClosed) > 0, "nothing was declared lost");
 }
+
+/// Two of three disks lose data, and no bookie can take a second replica. The producer's retry is recognised as a duplicate.
+#[test]
+fn a_retry_is_acknowledged_after_a_force_close_on_one_replica() {
+    assert!(assert_clean(&Plan::from_seed(1_049_674_617)).count(Case::ForceClosed) > 0, "nothing was forced closed");
+}
