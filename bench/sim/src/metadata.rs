@@ -206,6 +206,9 @@ impl<R: Rules> World<R> {
                 let as_closed = Closed { last: closed.last, end_offset: closed.end_offset, digest };
                 self.oracle.closed(closed.stored(), as_closed);
                 self.note_offload(closed);
+                if closed.rewritten.is_some() {
+                    self.note_lost_copies(closed.segment.partition);
+                }
             }
             Change::PartitionGone(key) => {
                 for gateway in 0..self.gateways.len() {

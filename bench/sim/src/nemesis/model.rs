@@ -79,6 +79,10 @@ impl<R: Rules> World<R> {
             self.oracle.excuses.destroyed.extend((lost + 1 >= ack).then_some(segment));
             self.nemesis.damaged.entry(segment).or_default().insert(instance);
         }
+        // A replica that is still being written is in no member set yet.
+        for intent in self.metadata.state.intents().filter(|intent| intent.member.instance == instance) {
+            self.nemesis.damaged.entry(intent.segment).or_default().insert(instance);
+        }
         self.oracle.data_lost(instance);
         true
     }

@@ -90,3 +90,9 @@ fn a_range_declared_lost_is_no_gap_in_a_mirror() {
 fn a_retry_is_acknowledged_after_a_force_close_on_one_replica() {
     assert!(assert_clean(&Plan::from_seed(1_049_674_617)).count(Case::ForceClosed) > 0, "nothing was forced closed");
 }
+
+/// With replication factor 1, the disk loses a write of a compacted segment before the metadata names that segment.
+#[test]
+fn a_fault_during_a_rewrite_counts_against_the_new_replica() {
+    assert!(assert_clean(&Plan::from_seed(34_364_750_399)).count(Case::LostWrite) > 0, "no write was lost");
+}
