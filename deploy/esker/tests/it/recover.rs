@@ -200,7 +200,10 @@ async fn a_standalone_broker_comes_back_from_its_bucket_twice() {
         let ask = |args: &[&str]| broker.ok(args);
         let safe = settle(&ask, "t");
         commit(&ask, bucket.path(), 10 * life, if life == 1 { 0 } else { 50 });
-        backed_up(&url, "t");
+        // The first commit creates the internal topic of the offsets. A backup that has a later topic has that one too.
+        let marker = format!("marker-{life}");
+        create(&ask, &marker);
+        backed_up(&url, &marker);
         before = records(&ask, "t");
         broker.kill().await;
         std::fs::remove_dir_all(broker.data()).expect("deleted");
