@@ -149,8 +149,11 @@ pub async fn ask(pool: &Pool, node: &Address, ask: AdminAsk, timeout: Duration) 
     answer.reply.ok_or_else(|| RpcError::BadAnswer("a response from a newer release".to_owned()))
 }
 
+const ELECTION_WAIT: Duration = Duration::from_secs(10);
+const ELECTION_POLL: Duration = Duration::from_millis(200);
+
 /// Asks any of `nodes`, and the leader where only the leader can answer. A change that was sent is never repeated
-/// unless it was surely not done.
+/// unless it was surely not done. A change of membership waits for an election: the node to remove is often the last leader.
 pub async fn ask_any(
     pool: &Pool,
     nodes: &[Address],
@@ -160,6 +163,8 @@ pub async fn ask_any(
     let mut queue: std::collections::VecDeque<Address> = nodes.iter().cloned().collect();
     let mut redirects = 0;
     let mut last = RpcError::NotSent("no metadata node is configured".to_owned());
+    let changes_members = matches!(question, AdminAsk::Add(_) | AdminAsk::Remove(_));
+    let (deadline, mut has_follower) = (tokio::time::Instant::now() + ELECTION_WAIT.min(timeout), false);
     while let Some(node) = queue.pop_front() {
         last = match ask(pool, &node, question.clone(), timeout).await {
             Ok(reply) => return Ok(reply),
@@ -167,6 +172,7 @@ pub async fn ask_any(
         };
         match &last {
             RpcError::Remote(info) if info.error_code() == Some(ErrorCode::NotLeader) => {
+                has_follower = true;
                 if let Some(leader) = leader(info)
                     && redirects < nodes.len() + 2
                 {
@@ -176,6 +182,10 @@ pub async fn ask_any(
             }
             RpcError::NotSent(_) => {}
             _ => return Err(last),
+        }
+        if queue.is_empty() && changes_members && has_follower && tokio::time::Instant::now() < deadline {
+            tokio::time::sleep(ELECTION_POLL).await;
+            (queue, redirects) = (nodes.iter().cloned().collect(), 0);
         }
     }
     Err(last)
