@@ -198,7 +198,7 @@ impl<R: Rules> World<R> {
                 self.oracle.log_start(record.id, record.log_start);
                 self.oracle.declared_lost(record.id, record.lost.iter().map(|lost| lost.from..lost.to));
                 self.check_expiry(record);
-                self.note_deleted_tail(record);
+                self.note_deleted_rows(record);
                 self.note_lost_copies(record.id);
             }
             Change::Segment(closed) => {

@@ -117,9 +117,7 @@ impl Oracle {
     /// A disk completed an fsync that covers `entries` entries of the segment, the last one ending at `end_offset`.
     pub fn synced(&mut self, segment: SegmentId, instance: InstanceId, entries: u64, end_offset: Offset) {
         let synced = self.synced.entry((segment, instance)).or_default();
-        if entries > synced.entries {
-            *synced = Synced { entries, end_offset };
-        }
+        *synced = Synced { entries: entries.max(synced.entries), end_offset: end_offset.max(synced.end_offset) };
     }
 
     pub fn synced_entries(&self, segment: SegmentId, instance: InstanceId) -> u64 {

@@ -35,14 +35,15 @@ pub struct RecoveryLimits {
     pub substitute_after: Duration,
     /// So long without an end in sight before a person is told; repeated at this pace.
     pub alarm_after: Duration,
-    /// How long an unresponsive member is waited for if it may have entries that a restarted member lost (R83).
+    /// How long an unresponsive member is waited for if it may have entries that a restarted member lost (R83). The
+    /// default and the detection of a failed leader must together fit the 10 s that the loss of a zone may take.
     pub member_wait: Duration,
 }
 
 impl Default for RecoveryLimits {
     fn default() -> Self {
         let s = Duration::from_secs;
-        Self { retry: Duration::from_millis(500), substitute_after: s(2), alarm_after: s(10), member_wait: s(10) }
+        Self { retry: Duration::from_millis(500), substitute_after: s(2), alarm_after: s(10), member_wait: s(5) }
     }
 }
 

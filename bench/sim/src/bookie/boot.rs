@@ -210,9 +210,10 @@ impl<R: Rules> World<R> {
         for segment in state.segment_ids().collect::<Vec<_>>() {
             let held = self.bookies[b].state.as_ref().and_then(|state| state.segment(segment));
             let Some((_, durable @ 1.., _)) = held else { continue };
-            if let Some(last) = self.read_own(b, segment, durable - 1) {
-                self.oracle.synced(segment, instance, durable, last.header.end_offset());
-            }
+            // The disk may have damaged the entry since the scan.
+            let mut sources = std::iter::once(b).chain(0..self.bookies.len());
+            let last = sources.find_map(|from| self.read_own(from, segment, durable - 1));
+            self.oracle.synced(segment, instance, durable, last.map_or(0, |last| last.header.end_offset()));
         }
     }
 }

@@ -50,10 +50,11 @@ impl<R: Rules> World<R> {
         }
     }
 
-    pub fn note_deleted_tail(&mut self, record: &PartitionRecord) {
-        let Some(last) = record.last.as_ref().filter(|last| last.end_offset <= record.log_start) else { return };
-        let (tail, wall) = (SegmentId { partition: record.id, n: last.n }, self.wall_ms());
-        self.objects.deleted_tails.entry(tail).or_insert(wall);
+    pub fn note_deleted_rows(&mut self, record: &PartitionRecord) {
+        let wall = self.wall_ms();
+        for row in self.metadata.state.chain(record.id).filter(|row| row.end_offset <= record.kept_from()) {
+            self.objects.deleted_rows.entry(row.segment).or_insert(wall);
+        }
     }
 
     /// I10: every record from the log start on is on bookies that may not drop it, or whole in the bucket and found.

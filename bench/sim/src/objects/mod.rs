@@ -112,8 +112,8 @@ pub struct Objects {
     pages: BTreeMap<PageKey, Arc<Page>>,
     /// When a version of a manifest stopped being the current one, ms of the wall clock.
     replaced: BTreeMap<(PartitionId, u64), i64>,
-    /// When the last records of a partition's newest closed segment were deleted, ms of the wall clock.
-    deleted_tails: BTreeMap<SegmentId, i64>,
+    /// When the last records of a closed segment were deleted, ms of the wall clock.
+    deleted_rows: BTreeMap<SegmentId, i64>,
     /// What was written of each object with segments of several partitions.
     shared: BTreeMap<ObjectKey, Shared>,
     /// Segments whose object was seen committed.
@@ -135,7 +135,7 @@ impl Objects {
             rng,
             pages: BTreeMap::new(),
             replaced: BTreeMap::new(),
-            deleted_tails: BTreeMap::new(),
+            deleted_rows: BTreeMap::new(),
             shared: BTreeMap::new(),
             committed: BTreeSet::new(),
             sweep: Sweep::default(),

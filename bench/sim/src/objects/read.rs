@@ -175,9 +175,9 @@ impl<R: Rules> World<R> {
         match of {
             Of::Root(root) => self.reader_missed(partition, root, &format!("object {}", place.key)),
             Of::Object(segment, _) => {
-                // The tail's row stays when its records are deleted; its object goes a grace later.
+                // A row can outlive its deleted records; its object goes a grace period after them.
                 let grace = self.plan.objects.map_or(0, |plan| plan.grace_ms());
-                let deleted = self.objects.deleted_tails.get(segment);
+                let deleted = self.objects.deleted_rows.get(segment);
                 let row = self.metadata.state.segment(*segment);
                 let row = row.filter(|_| deleted.is_none_or(|at| self.wall_ms() - at < grace));
                 if row.and_then(|row| row.object.as_ref()).is_some_and(|held| held.key == place.key) {

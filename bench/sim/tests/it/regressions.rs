@@ -96,3 +96,29 @@ fn a_retry_is_acknowledged_after_a_force_close_on_one_replica() {
 fn a_fault_during_a_rewrite_counts_against_the_new_replica() {
     assert!(assert_clean(&Plan::from_seed(34_364_750_399)).count(Case::LostWrite) > 0, "no write was lost");
 }
+
+/// The new leader kept asking the replicas that the tail segment had when it took over, after repair had replaced all of them.
+#[test]
+fn a_new_leader_follows_the_repair_of_its_tail() {
+    assert_clean(&Plan::from_seed(5_089_578));
+}
+
+/// Each retry of recovery returned to the two replicas in the lost zone before the third was asked.
+#[test]
+fn recovery_reaches_the_replica_behind_two_that_time_out() {
+    assert_clean(&Plan::from_seed(549_760_861_888));
+}
+
+/// A third zone registered during a roll, which then opened a segment with an ack quorum in one zone.
+#[test]
+fn a_roll_drops_members_that_have_become_misplaced() {
+    assert_clean(&Plan::from_seed(549_760_965_902));
+}
+
+/// False alarms of the checker: a bit flipped between a bookie's scan and its first request, and a row outlived its records.
+#[test]
+fn the_checker_accepts_damage_during_a_boot_and_rows_of_deleted_records() {
+    for seed in [4_300_055_299, 4_300_015_661] {
+        assert_clean(&Plan::from_seed(seed));
+    }
+}

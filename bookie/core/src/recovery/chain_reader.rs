@@ -50,6 +50,8 @@ pub struct ChainReader {
     /// Of `failed`, those whose word for the next entry is final.
     denied: Vec<Member>,
     asked: Option<ReadRequest>,
+    /// The replica that last returned data. It is asked first, so an unresponsive one costs a single timeout.
+    responsive: Option<Member>,
 }
 
 impl ChainReader {
@@ -69,6 +71,7 @@ impl ChainReader {
             failed: Vec::new(),
             denied: Vec::new(),
             asked: None,
+            responsive: None,
         }
     }
 
@@ -108,7 +111,8 @@ impl ChainReader {
         if self.asked.is_some() || self.step == Step::Done {
             return None;
         }
-        let member = *self.sources.iter().find(|m| !self.failed.contains(m))?;
+        let untried = self.sources.iter().filter(|m| !self.failed.contains(m));
+        let member = *untried.min_by_key(|m| Some(**m) != self.responsive)?;
         self.asked = Some(ReadRequest { member, from: self.next, to: self.end });
         self.asked
     }
@@ -130,9 +134,11 @@ impl ChainReader {
         self.end
     }
 
-    /// Asks all copies anew.
+    /// Starts over once every replica has failed. Any earlier, replicas that time out would keep the others from being asked.
     pub fn retry(&mut self) {
-        self.failed.clear();
+        if self.stuck().is_some() {
+            self.failed.clear();
+        }
     }
 
     /// Takes the answer to `request`. Returns the entries that are good and next in order.
@@ -149,6 +155,7 @@ impl ChainReader {
                 return Vec::new();
             }
         };
+        self.responsive = Some(asked.member);
         let mut good = Vec::new();
         for blob in blobs {
             if self.step == Step::Done {

@@ -337,6 +337,15 @@ fn the_reader_trusts_nothing() {
         reader.retry();
         assert!(reader.request().is_some());
     }
+    // Retries come faster than two replicas time out.
+    let mut reader = ChainReader::range(SegmentId::new(1, 4), Epoch(7), 1, 4, tail);
+    reader.set_sources(vec![member(1), member(2), member(3)]);
+    let data = |entry: usize| ReadOutcome::Data(vec![blobs[entry].clone()]);
+    for (id, outcome) in [(1, ReadOutcome::Failed), (2, ReadOutcome::Failed), (3, data(1)), (3, data(2))] {
+        assert_eq!(reader.request().map(|request| request.member), Some(member(id)));
+        reader.retry();
+        reader.on_read(outcome);
+    }
     // Another segment's end under the same number.
     let mut reader = ChainReader::range(SegmentId::new(1, 4), Epoch(7), 1, 4, tail ^ 1);
     reader.set_sources(vec![member(1)]);

@@ -59,7 +59,7 @@ fn the_wait_for_a_silent_member_is_limited_and_reported() {
     let mut bench = restarted([3, 5, 2]);
     bench.fence(1, 1);
     bench.fence(1, 3);
-    assert_eq!((bench.closed_at(), bench.end(), bench.has_reported(2)), (Some(10_500), Some(3), true));
+    assert_eq!((bench.closed_at(), bench.end(), bench.has_reported(2)), (Some(5_500), Some(3), true));
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn a_damaged_longest_replica_gives_way_to_the_next() {
 
 #[test]
 fn an_unreachable_longest_replica_is_given_up_unless_its_entries_are_known_to_be_acknowledged() {
-    for (lac, closed_at, end) in [(3, Some(10_500), 3), (4, None, 5)] {
+    for (lac, closed_at, end) in [(3, Some(5_500), 3), (4, None, 5)] {
         let mut bench = Bench { unreachable: Some(2), ..restarted([3, 5, 2]) };
         bench.fence_with(1, 2, lac, false);
         bench.fence(1, 1);

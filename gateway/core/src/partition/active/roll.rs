@@ -160,6 +160,8 @@ impl<R: Rules> Active<R> {
     /// Early when everything assigned is acked.
     fn freeze_if_settled(&mut self, now: Time, common: &mut Common) {
         let Some(Roll { to, step: Step::Settling(until, choice), .. }) = &mut self.roll else { return };
+        // The zones have changed since the members were picked. The next append opens a segment with other members.
+        choice.take_if(|choice| common.zones.is_misplaced(choice.quorum, &choice.members) && R::holds(Rule::ZoneLimit));
         let in_flight = self.tail.writing().is_some_and(|writing| writing.owner.lac() < writing.owner.assigned());
         if in_flight && now < *until {
             return;

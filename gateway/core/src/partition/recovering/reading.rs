@@ -1,7 +1,9 @@
 //! The tail is closed: what producers did last is read from its last snapshot on, if nobody tells it or it is gone.
 
+use std::sync::Arc;
+
 use esker_bookie_core::recovery::ChainReader;
-use esker_metadata_core::PartitionRecord;
+use esker_metadata_core::{ClosedSegment, PartitionRecord};
 use esker_types::{Member, Offset, Rules, SegmentId, Time};
 
 use super::Step;
@@ -15,6 +17,8 @@ pub(super) struct Reading<R: Rules> {
     /// Of the closed segment: says which log this is about.
     digest: u64,
     end_offset: Offset,
+    /// The segment's row and the first kept offset, as they were when the reader got its sources.
+    planned: (Arc<ClosedSegment>, Offset),
     reader: ChainReader,
     rebuild: Rebuild<R>,
     asked: Option<Tag>,
@@ -61,6 +65,7 @@ pub(super) fn read_tail<R: Rules>(now: Time, common: &mut Common, transfer: Opti
         segment,
         digest: last.digest,
         end_offset: last.end_offset,
+        planned: (closed, record.kept_from()),
         reader,
         rebuild: Rebuild::new(limits),
         asked: None,
@@ -85,6 +90,11 @@ impl<R: Rules> Reading<R> {
                 self.ask(now, common)
             }
             Event::Tick if self.retry_at.is_some_and(|at| now >= at) => {
+                // Every source has failed. The segment may since have been re-replicated, offloaded, compacted or deleted.
+                let current = common.closed_tail().cloned().zip(common.record().map(|record| record.kept_from()));
+                if current.as_ref() != Some(&self.planned) {
+                    return Some(read_tail(now, common, None));
+                }
                 self.retry_at = None;
                 if now >= self.alarm_at {
                     self.alarm_at = now + common.config.recovery.alarm_after;
