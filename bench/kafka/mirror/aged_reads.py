@@ -70,7 +70,8 @@ class MirroredWorld(World):
             raise NotApplicable
         if step.verb not in WRITES:
             self.catch_up()
-        own: dict[str, Callable[[Step], None]] = {each.__name__: each for each in (self.create, self.config, self.expire, self.promote)}
+        replaced = (self.create, self.config, self.roll, self.expire, self.promote)
+        own: dict[str, Callable[[Step], None]] = {each.__name__: each for each in replaced}
         (own.get(step.verb) or partial(STEPS[step.verb], self))(step)
         self.counts[f"mirrored {step.verb}"] += 1
 
@@ -107,9 +108,24 @@ class MirroredWorld(World):
         wanted = {key: value for key, value in self.scene.old.configs(name).items() if key in step.args}
         wait_for("a config is not copied", lambda: self.scene.new.configs(name), lambda found: wanted.items() <= found.items())
         # A gateway applies changes in order, shortly after it reports them.
-        barrier = {"file.delete.delay.ms": str(next(topics.barriers))}
-        topics.alter(self.esker, name, barrier)
-        topics.wait_for_config(self.esker, name, barrier)
+        self.alter_at_source(name, {"file.delete.delay.ms": str(next(topics.barriers))})
+
+    def alter_at_source(self, name: str, changes: dict[str, str]) -> None:
+        """The mirror resets an override that only the target has."""
+        expect("Kafka rejects a config", topics.alter(self.kafka, name, changes), "NONE")
+        for client in (self.kafka, self.esker):
+            topics.wait_for_config(client, name, changes)
+
+    def roll(self, step: Step) -> None:
+        topic = self.topic(step)
+        segments = partial(ageing.live_segments, self)
+        if all(segment.closed for partition in topic.partitions for segment in segments(partition.esker)):
+            raise NotApplicable
+        self.alter_at_source(topic.name, {"segment.ms": "1"})
+        try:
+            ageing.age(self, step, {}, segments, lambda segment: segment.closed)
+        finally:
+            self.alter_at_source(topic.name, {"segment.ms": topics.DEFAULT})
 
     def expire(self, step: Step) -> None:
         """A mirror has no retention of its own (R92), and the source never cleans."""
