@@ -378,6 +378,10 @@ impl<R: Rules> Recovery<R> {
             return;
         }
         self.find_end();
+        if self.end.is_none() && self.least_end().is_some() {
+            // The wait for silent members also counts as the wait before they are substituted.
+            self.short_since.get_or_insert(now);
+        }
         let Some(end) = self.end.or_else(|| self.readable_end()) else { return };
         if self.forced == Forced::No && self.lost_beyond(end).is_some() {
             return; // never guess: more answers, or the operator, must help

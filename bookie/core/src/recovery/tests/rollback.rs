@@ -63,6 +63,18 @@ fn the_wait_for_a_silent_member_is_limited_and_reported() {
 }
 
 #[test]
+fn a_substitute_needs_no_second_wait() {
+    let mut bench = Bench { restarted: vec![1], ..Bench::new(2, 2, 5, &[5, 5]) };
+    bench.fence(1, 1);
+    let asked_at = (500..60_000).step_by(500).find(|ms| {
+        bench.recovery.tick(at(*ms));
+        bench.run(*ms);
+        bench.seen.iter().any(|effect| effect.starts_with("NeedSubstitute"))
+    });
+    assert_eq!(asked_at, Some(5_500));
+}
+
+#[test]
 fn a_pause_of_the_leader_does_not_end_the_wait_but_an_operator_can() {
     let mut bench = restarted([3, 5, 2]);
     bench.fence(1, 1);
