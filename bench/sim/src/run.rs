@@ -195,11 +195,13 @@ impl<R: Rules> World<R> {
     /// Goes on until the goal is reached. False: time or events ran out, or a promise was broken.
     pub fn until(&mut self, goal: impl Fn(&Self) -> bool, span: Duration) -> bool {
         let deadline = self.queue.now() + span;
+        // Readers keep polling through each of the three outages.
+        let events_max = if self.plan.zones.is_some() { 4 * EVENTS_MAX } else { EVENTS_MAX };
         while self.oracle.violation().is_none() {
             if goal(self) {
                 return true;
             }
-            if self.queue.now() > deadline || self.trace.events() > EVENTS_MAX || !self.step() {
+            if self.queue.now() > deadline || self.trace.events() > events_max || !self.step() {
                 return false;
             }
         }
@@ -363,9 +365,6 @@ impl<R: Rules> World<R> {
 
     /// Gives every partition to a new epoch and waits until nothing is open.
     fn close_all(&mut self) -> bool {
-        for partition in self.partitions.clone() {
-            self.assign_somewhere(partition);
-        }
         let closed = |world: &Self| {
             world.partitions.iter().all(|p| {
                 let record = world.metadata.state.partition(*p);
@@ -374,7 +373,21 @@ impl<R: Rules> World<R> {
             })
         };
         let serving = |world: &Self| world.bookies.iter().all(|bookie| bookie.gone || bookie.is_serving());
-        let closed = self.until(closed, CONVERGE) && self.until(serving, CONVERGE);
+        for _ in 0..LATE_CLOSES {
+            let epochs: Vec<_> = self.metadata.state.partitions().map(|record| (record.id, record.epoch)).collect();
+            for partition in self.partitions.clone() {
+                self.assign_somewhere(partition);
+            }
+            // A late handover or produce request can open a segment in the new epoch.
+            let reopened = |world: &Self| {
+                let opened_in = |id| Some(world.record(id)?.open.as_ref()?.seg_epoch);
+                epochs.iter().any(|(id, epoch)| opened_in(*id) > Some(*epoch))
+            };
+            if !self.until(|world| closed(world) || reopened(world), CONVERGE) || closed(self) {
+                break;
+            }
+        }
+        let closed = closed(self) && self.until(serving, CONVERGE);
         if closed {
             self.cases.hit(Case::RunConverged);
         }

@@ -115,10 +115,11 @@ fn a_roll_drops_members_that_have_become_misplaced() {
     assert_clean(&Plan::from_seed(549_760_965_902));
 }
 
-/// False alarms of the checker: a bit flipped between a bookie's scan and its first request, and a row outlived its records.
+/// False alarms of the checker: a bit flipped between a bookie's scan and its first request, a row outlived its records, a
+/// handover overtook the final close, and three zone outages used up the events of a run.
 #[test]
-fn the_checker_accepts_damage_during_a_boot_and_rows_of_deleted_records() {
-    for seed in [4_300_055_299, 4_300_015_661] {
+fn the_checker_accepts_rare_but_correct_runs() {
+    for seed in [4_300_055_299, 4_300_015_661, 17_187_901_213, 549_763_897_892] {
         assert_clean(&Plan::from_seed(seed));
     }
 }
