@@ -131,7 +131,9 @@ impl<R: Rules> World<R> {
     pub fn all_is_decided(&self) -> bool {
         self.partitions.iter().all(|id| {
             let bounds = self.hosted_by_owner(*id).and_then(|hosted| hosted.partition.bounds().ok());
-            bounds.is_some_and(|bounds| bounds.last_stable == bounds.high_watermark)
+            // A gateway that got the partition back can still be in its earlier epoch.
+            let epoch = self.record(*id).map(|record| record.epoch);
+            bounds.is_some_and(|bounds| Some(bounds.epoch) == epoch && bounds.last_stable == bounds.high_watermark)
         })
     }
 

@@ -115,11 +115,15 @@ fn a_roll_drops_members_that_have_become_misplaced() {
     assert_clean(&Plan::from_seed(549_760_965_902));
 }
 
-/// False alarms of the checker: a bit flipped between a bookie's scan and its first request, a row outlived its records, a
-/// handover overtook the final close, and three zone outages used up the events of a run.
 #[test]
 fn the_checker_accepts_rare_but_correct_runs() {
-    for seed in [4_300_055_299, 4_300_015_661, 17_187_901_213, 549_763_897_892] {
+    for seed in [
+        4_300_055_299,   // A bit flips between a bookie's scan and its first request.
+        4_300_015_661,   // A segment's row outlives its deleted records.
+        17_187_901_213,  // A handover overtakes the final close.
+        17_188_081_187,  // The leader still has the state of its earlier epoch.
+        549_763_897_892, // Three zone outages need many events.
+    ] {
         assert_clean(&Plan::from_seed(seed));
     }
 }
