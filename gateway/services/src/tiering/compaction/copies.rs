@@ -138,7 +138,10 @@ impl Copies {
             Ok(due) => due,
             Err(until) => return Ok(until),
         };
-        let Some(cleaner) = self.passes.begin(id, epoch, due, &wants) else { return Ok(Some(self.after(PATIENCE_MS))) };
+        let offsets = record.count(due.from..due.to);
+        let Some(cleaner) = self.passes.begin(id, epoch, due, offsets, &wants) else {
+            return Ok(Some(self.after(PATIENCE_MS)));
+        };
         loop {
             if let Outcome::Finished(note) = self.compactor.step(&record, &cleaner, &history).await? {
                 let cleaned = history.noted(note, &wants);

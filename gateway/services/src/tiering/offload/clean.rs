@@ -67,7 +67,7 @@ impl Work {
         let rows_upto = self.compactor.rows_upto(id).filter(|_| !is_offloaded);
         let scope = Scope { info, manifest, rows_upto, version: self.compactor.cluster_version() };
         let history = History::new::<AllRules>(scope, now, &wants);
-        let cleaner = match self.passes.of(id, epoch) {
+        let cleaner = match self.passes.resume(id, epoch) {
             Some(cleaner) => cleaner,
             None => {
                 let due = match history.due::<AllRules>(now, &wants) {
@@ -79,11 +79,17 @@ impl Work {
                         );
                     }
                 };
-                let Some(cleaner) = self.passes.begin(id, epoch, due, &wants) else { return rest(later(PATIENCE_MS)) };
+                let offsets = info.record.count(due.from..due.to);
+                let Some(cleaner) = self.passes.begin(id, epoch, due, offsets, &wants) else {
+                    return rest(later(PATIENCE_MS));
+                };
                 cleaner
             }
         };
-        let failed = |failure: Failure| given_up(id, failure).map_or_else(|| rest(later(AGAIN_MS)), Err);
+        let failed = |failure: Failure| {
+            self.passes.failed(id);
+            given_up(id, failure).map_or_else(|| rest(later(AGAIN_MS)), Err)
+        };
         let until = Instant::now() + STEP;
         while Instant::now() < until {
             match self.compactor.step(&info.record, &cleaner, &history).await {

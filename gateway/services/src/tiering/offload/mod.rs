@@ -28,6 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use esker_cache_core::clean::History;
 use esker_cache_core::steps::{Event, Evictions, Policy, Step, Tier};
 use esker_metadata_core::PartitionInfo;
 use esker_metadata_core::conditions::{Code, Failures};
@@ -256,12 +257,13 @@ impl Driver {
         let gateway = self.gateway.clone();
         let mut ours = gateway.cluster.view.read(|state| survey::with_history(state, session));
         self.partitions.retain(|id, progress| progress.tier.is_none() || ours.binary_search(id).is_ok());
+        // A partition that gets no more compaction steps would never return the memory of its pass.
         self.work.passes.keep(|id| {
-            let wants = gateway
-                .cluster
-                .view
-                .read(|state| Some(state.topic(state.partition(*id)?.topic)?.settings.compaction()));
-            ours.binary_search(id).is_ok() && wants.flatten().is_some()
+            let wants = gateway.cluster.view.read(|state| {
+                let record = state.partition(*id).filter(|record| History::has_objects(record))?;
+                state.live_topic(record.topic)?.settings.compaction()
+            });
+            ours.binary_search(id).is_ok() && wants.is_some()
         });
         let at = ours.partition_point(|id| *id < self.from);
         ours.rotate_left(at);
