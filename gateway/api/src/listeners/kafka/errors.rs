@@ -56,6 +56,15 @@ pub fn produce(error: ErrorCode) -> i16 {
     }
 }
 
+/// A deletion that met a change of the leader or of the metadata quorum is not a storage error.
+pub fn delete_records(error: &ErrorInfo) -> i16 {
+    match error.error_code() {
+        Some(ErrorCode::TimedOutUnknown | ErrorCode::MetadataUnavailable) => code::REQUEST_TIMED_OUT,
+        Some(ErrorCode::FencedEpoch) => code::NOT_LEADER_OR_FOLLOWER,
+        _ => read(error),
+    }
+}
+
 /// For fetches and lookups of offsets: only codes that consumers expect. OFFSET_OUT_OF_RANGE makes them jump, so that it
 /// may come from a recovered owner alone.
 pub fn read(error: &ErrorInfo) -> i16 {
@@ -83,5 +92,16 @@ pub fn read(error: &ErrorInfo) -> i16 {
             | ErrorCode::TopicDeleted,
         ) => code::NOT_LEADER_OR_FOLLOWER,
         _ => code::KAFKA_STORAGE_ERROR,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deletion_during_a_leader_change_gets_the_codes_of_kafka() {
+        let errors = [ErrorCode::TimedOutUnknown, ErrorCode::FencedEpoch, ErrorCode::PolicyViolation];
+        assert_eq!(errors.map(|error| delete_records(&ErrorInfo::new(error, ""))), [7, 6, 44]);
     }
 }

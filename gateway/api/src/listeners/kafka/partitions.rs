@@ -86,7 +86,7 @@ pub async fn delete_records(session: &Session, request: delete_records::Request)
             let deleted = delete_before(session, &topic.name, asked.partition_index, asked.offset, until).await;
             let (low_watermark, error_code) = match deleted {
                 Ok(low) => (low, code::NONE),
-                Err(error) => (-1, errors::read(&error)),
+                Err(error) => (-1, errors::delete_records(&error)),
             };
             let partition_index = asked.partition_index;
             partitions.push(delete_records::Partition { partition_index, low_watermark, error_code });
