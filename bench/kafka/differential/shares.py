@@ -63,6 +63,10 @@ def share(world: World, step: Step) -> None:
         # Kafka 3.9 is a source of mirrors, and has no share groups.
         if log is partition.kafka and log.client.max_version(ShareFetch) < 0:
             return
+        # If the log starts inside an aborted batch, Kafka 4.4 withholds the other records of the first fetch.
+        if log is partition.kafka and committed and all(offset in partition.aborted for offset in (snapshot.start - 1, snapshot.start)):
+            world.counts["SKIP share on Kafka, whose log starts between two aborted records; Esker is still checked"] += 1
+            return
         group = world.name(uuid.uuid4().hex[:8])
         configure(log.client, group, {
             "share.auto.offset.reset": "earliest", "share.isolation.level": "read_committed" if committed else "read_uncommitted",
