@@ -30,6 +30,8 @@ pub struct Context {
     pub wall: i64,
     /// The clock that does not leap ahead. It times timers and retention. None before the first tick.
     pub ages: Option<i64>,
+    /// `clock` at the last tick. Only a tick reads `ages`, so requests must not postpone the next one.
+    pub ticked: i64,
     /// The append that the current event makes, if it makes one.
     pub appending: Seq,
     pub committed: Seq,
@@ -58,6 +60,7 @@ impl Context {
             clock: 0,
             wall: 0,
             ages: None,
+            ticked: 0,
             appending: 1,
             committed: 0,
             is_full: false,

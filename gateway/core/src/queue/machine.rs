@@ -302,7 +302,7 @@ impl Machine for QueueMachine {
 
     fn deadline(&self) -> Time {
         let Some((since, base)) = self.anchor.filter(|_| self.ages_skew.is_some()) else { return Time::ZERO };
-        let wake = self.queues.values().map(|slot| slot.wake).fold(self.cx.clock + IDLE_TICK_MS, i64::min);
+        let wake = self.queues.values().map(|slot| slot.wake).fold(self.cx.ticked + IDLE_TICK_MS, i64::min);
         since + Duration::from_millis(wake.saturating_sub(base).max(0).unsigned_abs())
     }
 
@@ -311,6 +311,7 @@ impl Machine for QueueMachine {
         self.set_time(now, wall);
         (self.ages_skew, self.cx.ages) = (Some(ages - self.cx.clock), Some(ages));
         let clock = self.cx.clock;
+        self.cx.ticked = clock;
         self.pump_all(|slot| is_first || slot.wake <= clock);
         self.finish();
     }

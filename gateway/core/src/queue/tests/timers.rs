@@ -197,6 +197,19 @@ fn a_timer_fires_at_its_time_after_the_clock_was_set_back() {
 }
 
 #[test]
+fn traffic_does_not_hide_a_correction_of_the_clock() {
+    let mut desk = desk(|_| {}, Limits::default());
+    desk.machine.tick(Time::ZERO, WALL, WALL - 3 * 3_600_000);
+    desk.produce([(None, "timer", headers(&[(DELAY, "60000")]))]);
+    for _ in 0..15 {
+        desk.now += 5_000;
+        desk.produce([(None, "later", headers(&[(DELAY, "86400000")]))]);
+        desk.sleep(0);
+    }
+    assert_eq!(values(&desk.forwarded(Purpose::Timer)), ["timer"]);
+}
+
+#[test]
 fn paused_timers_keep_their_state() {
     let mut desk = desk(|_| {}, Limits::default());
     desk.produce([(None, "kept", headers(&[(DELAY, "10")]))]);

@@ -214,7 +214,8 @@ impl Timers {
         let timer = if self.fence.is_some() { NEVER } else { self.first_after(self.cleared) };
         let preload = self.forwarders[0].preload.next_change(&self.state.unacked, ages);
         let time = timer.min(preload).min(self.index.next_load(&self.state, ages));
-        let wake = if time == NEVER { NEVER } else { cx.clock + time.saturating_sub(ages).clamp(0, LOOK_MS) };
+        let until_look = (cx.ticked + LOOK_MS - cx.clock).max(0);
+        let wake = if time == NEVER { NEVER } else { cx.clock + time.saturating_sub(ages).clamp(0, until_look) };
         let forwarders = self.forwarders.iter().map(|forwarder| forwarder.deadline(cx.clock));
         forwarders.chain([self.lane.deadline(cx.clock), self.index.deadline(cx.clock)]).fold(wake, i64::min)
     }
