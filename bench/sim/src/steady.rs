@@ -21,6 +21,11 @@ impl<R: Rules> World<R> {
         if !self.plan.steady || self.oracle.excuses.any_loss() || self.oracle.may_stall {
             return true;
         }
+        // A slow write from before the healing can outlast all rounds, and its bookie frees nothing meanwhile.
+        for b in 0..self.bookies.len() {
+            let newest = self.bookies[b].writes_in_flight().max();
+            self.until(|world| world.bookies[b].writes_in_flight().all(|lsn| Some(lsn) > newest), CONVERGE);
+        }
         let mut first = Vec::new();
         for _ in 0..ROUNDS {
             if !self.write_and_delete() {

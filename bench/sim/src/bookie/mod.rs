@@ -110,6 +110,10 @@ impl<R: Rules> Bookie<R> {
         self.alive && self.state.as_ref().is_some_and(BookieState::is_open)
     }
 
+    pub fn writes_in_flight(&self) -> impl Iterator<Item = Lsn> {
+        self.in_flight.iter().map(|write| write.lsn)
+    }
+
     pub fn member(&self) -> Member {
         Member { bookie: self.id, instance: self.instance }
     }

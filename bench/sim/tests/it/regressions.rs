@@ -118,6 +118,7 @@ fn a_roll_drops_members_that_have_become_misplaced() {
 #[test]
 fn the_checker_accepts_rare_but_correct_runs() {
     for seed in [
+        8_442_392,       // A slow write outlasts the wait for freed segments.
         4_300_055_299,   // A bit flips between a bookie's scan and its first request.
         4_300_015_661,   // A segment's row outlives its deleted records.
         17_187_901_213,  // A handover overtakes the final close.
