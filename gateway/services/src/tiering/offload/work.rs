@@ -148,7 +148,9 @@ impl Work {
             Step::Empty { root, upto_ver } => {
                 self.empty(&root, upto_ver).await.map(|graves| Some(Event::Emptied(graves)))
             }
-            Step::Clean { root, edit } => self.clean(info, &root, edit).await,
+            Step::Clean { root, edit } => {
+                self.clean(info, &root, edit).await.inspect_err(|_| self.passes.failed(info.record.id))
+            }
             Step::Retain(_) => self.retain(info).await,
         }
     }
