@@ -145,6 +145,8 @@ struct Seen {
 struct Written {
     n: u64,
     place: ObjectPlace,
+    /// The segment's digest at the latest [`Step::Verify`].
+    digest: Option<u64>,
     verified: bool,
 }
 
@@ -182,7 +184,7 @@ impl<R: Rules> Tier<R> {
 
     pub fn on(&mut self, event: Event) {
         match event {
-            Event::Written { n, place } => self.written = Some(Written { n, place, verified: false }),
+            Event::Written { n, place } => self.written = Some(Written { n, place, digest: None, verified: false }),
             Event::Verified { n } => {
                 if let Some(written) = self.written.as_mut().filter(|written| written.n == n) {
                     written.verified = true;
@@ -262,7 +264,7 @@ impl<R: Rules> Tier<R> {
             self.root = None;
             self.emptied.clear();
         }
-        let written = self.written.as_ref()?;
+        let written = self.written.as_mut()?;
         let row = info.chain.iter().find(|row| row.segment.n == written.n);
         let Some(row) = row.filter(|row| row.object.is_none()) else {
             // Ours, or another attempt's: committed either way, and ours is swept if it lost.
@@ -270,6 +272,8 @@ impl<R: Rules> Tier<R> {
             return None;
         };
         let facts = SegmentFacts::from(&**row);
+        // Compaction on bookies can rewrite the segment at any time before the commit.
+        written.verified &= written.digest.replace(row.digest) == Some(row.digest);
         if !written.verified && R::holds(Rule::OffloadVerified) {
             return Some(Step::Verify { facts, place: written.place.clone() });
         }

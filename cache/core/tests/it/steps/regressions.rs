@@ -109,3 +109,23 @@ fn a_small_segment_below_the_log_start_leaves_the_bucket() {
     }
     assert_eq!((world.info().record.log_start, most, objects(&world)), (9, 3, 2));
 }
+
+/// When offload is switched on, compaction on bookies can still be rewriting the segment. The metadata quorum compares the
+/// digest of the command with the segment's, so the command must carry the digest that was verified.
+#[test]
+fn an_object_is_not_committed_for_a_segment_that_was_rewritten_after_its_verification() {
+    let mut world = World::<AllRules>::new(1);
+    world.faults = false;
+    (0..2).for_each(|_| world.roll());
+    (0..2).for_each(|_| world.step());
+    let (mut info, now) = (world.info(), WallMs(world.wall));
+    let verified = info.chain[0].digest;
+    let step = world.tier.next(now, &info, &policy());
+    assert!(matches!(&step, Some(Step::Propose(Command::OffloadCommit(c))) if c.digest == verified), "{step:?}");
+    Arc::make_mut(&mut info.chain[0]).digest = !verified;
+    // The second time, the read has failed without a result.
+    for _ in 0..2 {
+        let step = world.tier.next(now, &info, &policy());
+        assert!(matches!(&step, Some(Step::Verify { facts, .. }) if facts.digest == !verified), "{step:?}");
+    }
+}
