@@ -92,7 +92,8 @@ impl<R: Rules> World<R> {
         let Some(&(first, delivery, session)) = consumer.records.front() else { return };
         let is_stuck = |offset: Offset| self.plan.has_stuck_key && self.log.records[&offset].key == Some(0);
         let most = if self.plan.pulls || is_stuck(first) { 1 } else { self.rng.range(1, 3) as usize };
-        let run = consumer.records.iter().take(most).zip(first..);
+        // A leader that loads within the same millisecond repeats delivery ids.
+        let run = consumer.records.iter().take_while(|(.., of)| *of == session).take(most).zip(first..);
         let count = run
             .take_while(|((offset, of, _), expected)| {
                 offset == expected && *of == delivery && (*offset == first || !is_stuck(*offset))

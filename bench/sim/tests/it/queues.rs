@@ -67,6 +67,14 @@ fn many_runs_keep_every_guarantee() {
     assert!(seeds < 100 || missing.is_empty(), "no run reached {missing:?}");
 }
 
+/// A timer is cancelled while it is being forwarded, retention runs, and a new leader repeats the intent.
+#[test]
+fn retention_keeps_the_records_of_an_intent() {
+    let report = run::<AllRules>(1_072_279_739);
+    assert_eq!(report.violation, None);
+    assert!(report.seen.contains_key("retention") && report.seen.contains_key("timer"));
+}
+
 #[test]
 fn a_seed_gives_the_same_run() {
     for seed in 0..6 {

@@ -117,6 +117,12 @@ impl State {
         indexed.chain(unacked).chain(self.blocked.oldest()).fold(self.next, Offset::min)
     }
 
+    /// The lowest offset that can be read again. A new leader repeats an intent even if its records were cancelled or skipped.
+    pub fn floor(&self) -> Offset {
+        let firsts = self.intents.map.values().filter_map(|intent| Some(intent.spans.first()?.first));
+        firsts.fold(self.start(), Offset::min)
+    }
+
     pub fn is_in_intent(&self, span: Span) -> bool {
         self.intents.map.values().any(|intent| overlaps(&intent.spans, span))
     }

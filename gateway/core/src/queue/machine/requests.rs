@@ -178,7 +178,7 @@ impl QueueMachine {
         let floors = self.queues.values().map(|slot| match &slot.queue {
             Queue::Subscription(subscription) => subscription.floor(&self.cx),
             Queue::Timers(timers) => timers.floor(&self.cx),
-            Queue::Unconfigured(state) => state.start(),
+            Queue::Unconfigured(state) => state.floor(),
         });
         Ok(Response::Floor(floors.fold(Offset::MAX, Offset::min)))
     }

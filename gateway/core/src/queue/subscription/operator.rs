@@ -69,7 +69,7 @@ impl Subscription {
     pub fn floor(&self, cx: &Context) -> Offset {
         let is_abandoned =
             cx.ages.is_some_and(|ages| ages > self.state.consumed_ms.saturating_add(cx.limits.abandoned_ms));
-        if self.settings.holds_retention && !is_abandoned { self.state.start() } else { Offset::MAX }
+        if self.settings.holds_retention && !is_abandoned { self.state.floor() } else { Offset::MAX }
     }
 
     pub fn status(&self, cx: &Context) -> Status {

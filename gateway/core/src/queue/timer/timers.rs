@@ -222,7 +222,7 @@ impl Timers {
 
     /// The lowest offset that retention must keep. Records that arrive during a pause are timers too (R90).
     pub fn floor(&self, cx: &Context) -> Offset {
-        if self.settings.paused && !cx.holds(Rule::PausedTimersHold) { Offset::MAX } else { self.state.start() }
+        if self.settings.paused && !cx.holds(Rule::PausedTimersHold) { Offset::MAX } else { self.state.floor() }
     }
 
     /// What a mirror of this partition need not forward. It depends on no clock.
