@@ -62,6 +62,9 @@ struct Memory {
     /// When a leader with a majority was last known.
     confirmed: Instant,
     survey: Survey,
+    /// The revisions at which the current survey and the last complete one began.
+    surveying: Option<u64>,
+    surveyed: Option<u64>,
     tally: Option<Tally>,
     disks: BTreeMap<BookieId, Filling>,
     backups_fail_since: Option<Instant>,
@@ -79,6 +82,8 @@ impl Watcher {
             origin: now,
             confirmed: now,
             survey: Survey::default(),
+            surveying: None,
+            surveyed: None,
             tally: None,
             disks: BTreeMap::new(),
             backups_fail_since: None,
@@ -110,9 +115,14 @@ impl Watcher {
         let stale = failure.map(|cause| conditions::credentials_stale(&self.pool.network().identity().name, &cause));
         self.board.look("credentials", stale);
 
+        let revision = self.applied.read(State::revision);
         for _ in 0..LOOKS {
+            if memory.surveyed == Some(revision) && memory.surveying.is_none() {
+                break;
+            }
+            memory.surveying.get_or_insert(revision);
             if let Some(tally) = self.applied.read(|state| memory.survey.step(state, ROWS)) {
-                memory.tally = Some(tally);
+                (memory.tally, memory.surveyed) = (Some(tally), memory.surveying.take());
                 break;
             }
             tokio::task::yield_now().await;

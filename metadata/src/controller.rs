@@ -259,10 +259,7 @@ impl Controller {
     /// Ends dead sessions and gives away what has no owner. False: try again.
     async fn assign(&self) -> bool {
         let dead = self.lease.sessions.lock().expired(self.lease.now());
-        let commands = self.applied.read(|state| {
-            let some_ownerless = || state.partitions().any(|partition| !state.has_live_owner(partition));
-            if dead.is_empty() && !some_ownerless() { Vec::new() } else { self.balance.expire_and_assign(state, &dead) }
-        });
+        let commands = self.applied.read(|state| self.balance.expire_and_assign(state, &dead));
         if !dead.is_empty() {
             let names: Vec<u64> = dead.iter().map(|session| session.0).collect();
             tracing::info!(sessions = ?names, "sessions have ended");

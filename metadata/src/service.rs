@@ -72,15 +72,16 @@ impl Door {
             let text = format!("a {} is not allowed to send opcode {}", ctx.peer.role.as_str(), frame.opcode);
             return Err(ErrorInfo::new(ErrorCode::NotAuthorized, text));
         }
+        // The large futures are boxed, because hundreds of reads can be in flight.
         match frame.opcode {
-            opcode::PROPOSE => self.propose(ctx, frame).await.map(Some),
+            opcode::PROPOSE => Box::pin(self.propose(ctx, frame)).await.map(Some),
             opcode::READ => self.read(frame).await.map(Some),
-            opcode::WATCH => self.watch(ctx, frame).await,
+            opcode::WATCH => Box::pin(self.watch(ctx, frame)).await,
             opcode::RENEW_SESSION => self.renew(ctx, frame).map(Some),
-            opcode::ADMIN => self.admin(frame).await.map(Some),
+            opcode::ADMIN => Box::pin(self.admin(frame)).await.map(Some),
             CONDITIONS => Ok(Some(self.board.answer(frame))),
             opcode::RAFT_VOTE | opcode::RAFT_APPEND | opcode::RAFT_SNAPSHOT => {
-                self.raft.handle(frame, &ctx.peer.name).await.map(Some)
+                Box::pin(self.raft.handle(frame, &ctx.peer.name)).await.map(Some)
             }
             _ => Ok(unknown_opcode(frame)),
         }

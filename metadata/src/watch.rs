@@ -11,6 +11,8 @@ use crate::raft::machine::Applied;
 
 /// Changes fetched at a time. They are shared, not copied.
 const DELTAS_AT_ONCE: usize = 64;
+/// Decoding a part takes many times its size.
+const PART_ROWS: usize = 256;
 
 /// Sends until the link closes. `from` is the revision that the watcher holds, 0 for none. The link's own bounded
 /// queue is the only buffer: a slow watcher falls behind in the kept changes, and gets a snapshot when they are gone.
@@ -93,7 +95,7 @@ async fn send_pieces(
     let (mut piece, mut bytes) = (Vec::new(), 0);
     for change in changes {
         let size = wire::encode(&change).len();
-        if bytes + size > WATCH_PART_BYTES && !piece.is_empty() {
+        if (bytes + size > WATCH_PART_BYTES || piece.len() >= PART_ROWS) && !piece.is_empty() {
             let full = std::mem::take(&mut piece);
             to.send(head.frame(full, true, request_id)).await.map_err(|_| Closed)?;
             bytes = 0;

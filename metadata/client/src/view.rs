@@ -118,6 +118,14 @@ impl View {
 }
 
 impl News {
+    /// None: nothing has changed since the last event.
+    pub fn try_next(&mut self) -> Option<NewsEvent> {
+        match self.events.try_recv() {
+            Err(broadcast::error::TryRecvError::Lagged(_)) => Some(NewsEvent::Reset),
+            event => event.ok(),
+        }
+    }
+
     /// Cancel-safe. None: the view is gone.
     pub async fn next(&mut self) -> Option<NewsEvent> {
         match self.events.recv().await {

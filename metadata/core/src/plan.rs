@@ -35,6 +35,8 @@ pub fn expire_and_assign(state: &State, dead: &[SessionId]) -> Vec<Command> {
 /// first; partitions with an open segment first, since somebody writes them, and of those the heaviest. Without a gateway to give to,
 /// sessions still end. The list may be longer than one raft entry holds: propose it in pieces, in this order.
 pub fn expire_and_assign_by(state: &State, dead: &[SessionId], weight: impl Fn(PartitionId) -> u64) -> Vec<Command> {
+    let (mut followers, mut orphans): (Vec<_>, Vec<_>) =
+        state.leaderless(dead).partition(|p| state.data_partition(p).is_some());
     let dead: BTreeSet<SessionId> = dead.iter().copied().filter(|id| state.session(*id).is_some()).collect();
     let mut commands: Vec<Command> = dead.iter().map(|session| ExpireSession { session: *session }.into()).collect();
     let targets = targets(state, &dead);
@@ -43,17 +45,14 @@ pub fn expire_and_assign_by(state: &State, dead: &[SessionId], weight: impl Fn(P
         session.is_some_and(|id| state.session(id).is_some() && !dead.contains(&id))
     };
     let mut weights: BTreeMap<GatewayId, u64> = targets.keys().map(|id| (*id, 0)).collect();
-    let mut orphans = Vec::new();
-    for partition in state.placed_partitions() {
-        if !lives(partition) {
-            orphans.push(partition);
-        } else if let Some(sum) = partition.owner.as_ref().and_then(|owner| weights.get_mut(&owner.gateway)) {
+    for partition in state.placed_partitions().take_while(|_| !orphans.is_empty()).filter(|p| lives(p)) {
+        if let Some(sum) = partition.owner.as_ref().and_then(|owner| weights.get_mut(&owner.gateway)) {
             *sum = sum.saturating_add(weight(partition.id));
         }
     }
     // A state partition goes to the leader of its data partition. If that has none either, its assignment moves both.
-    let followers = state.state_topics().flat_map(|topic| &topic.partitions).filter_map(|id| state.partition(*id));
-    for follower in followers.filter(|follower| !lives(follower)) {
+    followers.sort_by_cached_key(|follower| state.data_partition(follower).map(|data| (data.topic, data.index)));
+    for follower in followers {
         let leader = state.data_partition(follower).and_then(|data| data.owner.as_ref());
         if let Some(leader) = leader.filter(|leader| targets.get(&leader.gateway) == Some(&leader.session)) {
             let session = leader.session;

@@ -203,7 +203,7 @@ impl State {
             topics: self.topics().count() as u64,
             partitions: self.partitions().len() as u64,
             closed_segments: self.segments().len() as u64,
-            ownerless: self.partitions().filter(|p| !self.has_live_owner(p)).count() as u64,
+            ownerless: self.leaderless(&[]).count() as u64,
             state_hash: self.state_hash(),
         }
     }

@@ -1,5 +1,7 @@
 //! The tables. Every mutation goes through [`State::put`], so a copy that is fed the same changes is the same state.
 
+mod indexes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -61,6 +63,7 @@ pub struct State {
     rights_sum: u64,
     /// Derived from `deleted`.
     deleted_topics: BTreeSet<(TopicId, PartitionId)>,
+    indexes: indexes::Indexes,
 }
 
 /// A delta does not follow this state: fetch a snapshot.
@@ -413,6 +416,17 @@ impl State {
 
     pub(crate) fn put(&mut self, change: &Change) {
         let before = self.sum;
+        let (topic, partition) =
+            (|id| self.topics.get(id).map(Arc::as_ref), |id| self.partitions.get(id).map(Arc::as_ref));
+        match change {
+            Change::Topic(row) => self.indexes.topic(topic(&row.id), Some(row)),
+            Change::TopicGone(key) => self.indexes.topic(topic(&key.id), None),
+            Change::Partition(row) => self.indexes.partition(partition(&row.id), Some(row)),
+            Change::PartitionGone(key) => self.indexes.partition(partition(&key.id), None),
+            Change::Segment(row) => self.indexes.segment(row.segment, Some(row)),
+            Change::SegmentGone(key) => self.indexes.segment(key.id, None),
+            _ => {}
+        }
         self.put_row(change);
         if matches!(change, Change::User(_) | Change::UserGone(_) | Change::Acl(_) | Change::AclGone(_)) {
             self.rights_sum = self.rights_sum.wrapping_add(self.sum.wrapping_sub(before));

@@ -34,7 +34,7 @@ pub struct NetConfig {
     pub insecure_internal: bool,
     /// What a peer that has been let in may make us buffer in one frame.
     pub limits: FrameLimits,
-    /// Frames queued to one peer. Small frames are some hundred bytes: 4,096 of them are below 1 MiB.
+    /// Frames queued to one peer. One fsync of a bookie can produce a status frame for every partition of a gateway.
     pub queue_frames: usize,
     /// Bytes queued to one peer: about 10 ms of a 10 Gbit/s link, so a queue never adds more delay than that.
     pub queue_bytes: ByteCount,
@@ -66,7 +66,7 @@ impl Default for NetConfig {
             encrypt_all: false,
             insecure_internal: false,
             limits: FrameLimits::PEER,
-            queue_frames: 4096,
+            queue_frames: 1 << 17,
             queue_bytes: ByteCount::mib(16),
             connect_timeout: Duration::from_secs(2),
             hello_timeout: Duration::from_secs(5),

@@ -18,12 +18,14 @@
 mod attributes;
 mod bulk;
 mod idle;
+mod resident;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub use bulk::Bulk;
 pub use idle::{cpu_time, idle_time};
+pub use resident::resident_bytes;
 
 /// The shortest slice that Linux takes.
 const SHORT: Duration = Duration::from_micros(100);

@@ -200,6 +200,8 @@ impl Memory {
             self.note(change);
         }
         state.partitions().for_each(|p| self.partition(state, p));
+        assert!(state.segments_without_object().eq(state.segments().filter(|row| row.object.is_none())));
+        assert_eq!(state.leaderless(&[]).count(), state.partitions().filter(|p| !state.has_live_owner(p)).count());
     }
 
     fn note(&mut self, change: &Change) {
