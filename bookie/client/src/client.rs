@@ -1,5 +1,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use esker_bookie_core::owner::{Add, AddAnswer, FenceAnswer};
@@ -37,9 +38,11 @@ pub trait Sink: Send + Sync + 'static {
 /// Bounds and deadlines towards bookies.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// Bytes of ADDs that may wait for one bookie, beyond the link's own queue. A member that lags so much has been
+    /// Bytes of ADDs that may wait for one connection, beyond the link's own queue. A member that lags so much has been
     /// abandoned by its segments, so the bytes would be wasted.
     pub queue_bytes: usize,
+    /// Connections to each bookie for ADDs, and as many for READs. A partition always writes through the same one.
+    pub connections: usize,
     /// A FENCE that has no answer by then is given up; recovery sends it again.
     pub fence_timeout: Duration,
     pub read_timeout: Duration,
@@ -54,6 +57,7 @@ impl Default for ClientConfig {
     fn default() -> Self {
         Self {
             queue_bytes: 32 << 20,
+            connections: 1,
             fence_timeout: Duration::from_secs(1),
             read_timeout: Duration::from_secs(5),
             read_concurrency: 64,
@@ -76,14 +80,17 @@ pub(crate) struct Inner {
     pub config: ClientConfig,
     pub cancel: CancellationToken,
     pub tasks: TaskTracker,
-    /// Carries FENCE and READ.
+    /// Carries FENCE, which must not wait behind large responses.
     pub calls: Pool,
+    /// Carry READ in turn.
+    pub read_pools: Vec<Pool>,
+    pub next_read: AtomicUsize,
     pub reads: Semaphore,
     bookies: RwLock<HashMap<BookieId, Arc<Bookie>>>,
 }
 
 pub(crate) struct Bookie {
-    pub adds: AddConnection,
+    pub adds: Vec<AddConnection>,
     pub fences: FenceQueue,
 }
 
@@ -98,13 +105,31 @@ impl BookieClient {
     ) -> Self {
         let (calls, reads) = (Pool::new(network.clone()), Semaphore::new(config.read_concurrency.max(1)));
         let tasks = TaskTracker::new();
-        let bookies = RwLock::default();
-        Self { inner: Arc::new(Inner { network, directory, sink, config, cancel, tasks, calls, reads, bookies }) }
+        let (bookies, next_read) = Default::default();
+        let read_pools = (0..config.connections.max(1)).map(|_| Pool::new(network.clone())).collect();
+        Self {
+            inner: Arc::new(Inner {
+                network,
+                directory,
+                sink,
+                config,
+                cancel,
+                tasks,
+                calls,
+                read_pools,
+                next_read,
+                reads,
+                bookies,
+            }),
+        }
     }
 
     /// Sends one ADD. Never blocks and never fails: a lost one is told by [`BookieEvent::Link`] with `up = true`.
     pub fn add(&self, add: &Add) {
-        self.bookie(add.member.bookie).adds.push(add);
+        let adds = &self.bookie(add.member.bookie).adds;
+        // Multiplicative hashing: a gateway often leads every second or third partition.
+        let spread = add.segment.partition.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        adds[((spread * adds.len() as u64) >> 32) as usize].push(add);
     }
 
     /// Asks for a fence; items for one bookie that come while an earlier request is under way travel together.
@@ -119,14 +144,14 @@ impl BookieClient {
         self.bookie(bookie);
     }
 
-    /// True if the ADD connection stands.
+    /// True if all ADD connections are up.
     pub fn is_connected(&self, bookie: BookieId) -> bool {
-        self.inner.bookies.read().get(&bookie).is_some_and(|b| b.adds.is_up())
+        self.inner.bookies.read().get(&bookie).is_some_and(|b| b.adds.iter().all(AddConnection::is_up))
     }
 
     /// True if the bookie could not be reached when last tried: a bad place for a new segment.
     pub fn is_down(&self, bookie: BookieId) -> bool {
-        self.inner.bookies.read().get(&bookie).is_some_and(|b| b.adds.is_down())
+        self.inner.bookies.read().get(&bookie).is_some_and(|b| b.adds.iter().any(AddConnection::is_down))
     }
 
     /// Waits until all tasks have ended; call it after the token was cancelled.
@@ -141,8 +166,9 @@ impl BookieClient {
         }
         let mut bookies = self.inner.bookies.write();
         let make = || {
-            let adds = AddConnection::new(id, self.inner.config.queue_bytes);
-            adds.start(&self.inner);
+            let ClientConfig { connections, queue_bytes, .. } = self.inner.config;
+            let adds: Vec<_> = (0..connections.max(1)).map(|_| AddConnection::new(id, queue_bytes)).collect();
+            adds.iter().for_each(|connection| connection.start(&self.inner));
             Arc::new(Bookie { adds, fences: FenceQueue::new(id) })
         };
         bookies.entry(id).or_insert_with(make).clone()

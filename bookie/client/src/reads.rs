@@ -1,5 +1,6 @@
 //! Reading entries back: from one member for recovery, from whichever answers for readers.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -93,7 +94,8 @@ impl BookieClient {
             max_bytes: bytes_max.min(READ_BYTES_MAX),
         };
         let read = opcode::bookie::READ;
-        let answer = inner.calls.call(&address, Role::Bookie, read, &request, Vec::new(), timeout).await;
+        let pool = &inner.read_pools[inner.next_read.fetch_add(1, Ordering::Relaxed) % inner.read_pools.len()];
+        let answer = pool.call(&address, Role::Bookie, read, &request, Vec::new(), timeout).await;
         let answer = answer.map_err(|e| failed(format!("bookie {}: {e}", member.bookie)))?;
         let response =
             ReadResponse::from_frame(&answer).map_err(|e| failed(format!("bookie {}: {e}", member.bookie)))?;

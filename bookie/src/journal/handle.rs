@@ -14,12 +14,13 @@ use esker_bookie_core::wire::{Add, AddStatus, AddStatusKind, FenceRequest, Fence
 use esker_types::{AllRules, BookieId};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::group_wait::GroupWait;
 use super::output::Output;
 use super::queue::{Queue, Room, Stopped};
+use super::readers::Readers;
 use super::superblock::SuperblockFile;
 use super::thread::Worker;
 use crate::disk::{DiskFile, DiskHooks, Fault, JournalFiles, Space, SpaceConfig};
@@ -103,7 +104,7 @@ pub(super) struct Shared {
     bookie: BookieId,
     hooks: Arc<dyn DiskHooks>,
     sinks: RwLock<BTreeMap<ConnId, StatusSink>>,
-    reads: Arc<Semaphore>,
+    reads: Readers,
     phase: watch::Sender<Phase>,
     durable: watch::Sender<Lsn>,
     /// Where the current file began.
@@ -141,7 +142,7 @@ impl Journal {
             bookie: config.bookie,
             hooks: hooks.clone(),
             sinks: RwLock::default(),
-            reads: Arc::new(Semaphore::new(config.reads_max)),
+            reads: Readers::new(config.reads_max),
             phase: watch::Sender::new(Phase::Starting),
             durable: watch::Sender::new(durable),
             file_began: AtomicU64::new(durable.0),
@@ -248,11 +249,12 @@ impl Journal {
         Ok(response)
     }
 
-    /// The turn ends with the work, also when nobody waits for that any more.
-    async fn fetch(&self, fetch: Fetch, read: Read) -> Result<Fetched, Stopped> {
-        let turn = self.shared.reads.clone().acquire_owned().await.map_err(|_| Stopped)?;
+    async fn fetch(&self, fetch: Fetch, read: Read) -> Result<Fetched, ReadRefused> {
         let (shared, (reply, answer)) = (self.shared.clone(), oneshot::channel());
-        tokio::task::spawn_blocking(move || {
+        let is_queued = self.shared.reads.run(move || {
+            if reply.is_closed() {
+                return;
+            }
             let fetched = fetch.run(&shared.files);
             let (is_bulk, from) = (fetched.is_bulk, fetched.response.next);
             // The disk loads the next two responses while this one travels.
@@ -263,9 +265,8 @@ impl Journal {
                     ahead.prefetch(&shared.files);
                 }
             }
-            drop(turn);
         });
-        answer.await.map_err(|_| Stopped)
+        if is_queued { answer.await.map_err(|_| Stopped.into()) } else { Err(ReadRefused::Late) }
     }
 
     /// An entry could not be read back. False: it was moved or dropped meanwhile, nothing is wrong with it.

@@ -10,6 +10,7 @@ mod group_wait;
 mod handle;
 pub(crate) mod output;
 mod queue;
+mod readers;
 mod superblock;
 mod thread;
 

@@ -207,7 +207,9 @@ impl Fetch {
                 return false;
             };
             out.bytes += bytes.len() as u64;
-            out.entries.push(bytes);
+            // A slice would keep the entries of other segments in memory.
+            let is_small_part = (part.run.bytes as usize) < block.bytes.len() / 2;
+            out.entries.push(if is_small_part { Bytes::copy_from_slice(&bytes) } else { bytes });
             out.next += 1;
         }
         true

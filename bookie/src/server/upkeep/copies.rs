@@ -7,6 +7,7 @@ use esker_metadata_core::conditions::{Code, Failures};
 use esker_metadata_core::{AddCopy, Answer, Command, CopiesQuery, CopyJob, PutIntent, Query, Reject, ReplaceMember};
 use esker_net::Pool;
 use esker_types::{Epoch, ErrorCode, Member, SegmentId};
+use futures_util::stream::{self, StreamExt};
 
 use super::Upkeep;
 use super::pace::Pace;
@@ -16,12 +17,14 @@ use super::repair::{Sources, Unrepaired};
 const PASSES: u32 = 6;
 /// Copies that are remembered from one look, the most urgent first; the others are found again.
 const JOBS_MAX: usize = 4_096;
+/// Segments that are copied at once, at the configured rate together. Each step of one waits for a round trip and an fsync.
+const CONCURRENCY: usize = 8;
 /// An intent lasts so long, and twice the time that copying takes at the configured rate.
 const INTENT_MS: u64 = 600_000;
 
 impl Upkeep {
     pub(super) async fn take_copies(&self) {
-        let mut pace = Pace::new(self.config.upkeep.gc_bytes_per_second.0);
+        let pace = Pace::new(self.config.upkeep.gc_bytes_per_second.0);
         let pool = Pool::new(self.network.clone());
         let mut failures = Failures::default();
         while self.sleep(self.config.upkeep.repair_interval.0 * PASSES).await.is_ok() {
@@ -37,9 +40,13 @@ impl Upkeep {
             let pending: BTreeSet<SegmentId> = jobs.iter().map(|job| job.segment.segment).collect();
             failures.retain(|segment| pending.contains(segment));
             self.report_stalls(&failures);
-            for job in jobs {
-                let segment = job.segment.segment;
-                match self.cancel.run_until_cancelled(self.take_copy(job, &pool, &mut pace)).await {
+            let (pool, pace) = (&pool, &pace);
+            let copy = |job: CopyJob| async move {
+                (job.segment.segment, self.cancel.run_until_cancelled(self.take_copy(job, pool, pace)).await)
+            };
+            let mut copies = stream::iter(jobs).map(copy).buffer_unordered(CONCURRENCY);
+            while let Some((segment, result)) = copies.next().await {
+                match result {
                     None | Some(Err(Unrepaired::Stopping)) => return,
                     Some(Ok(fetched)) => {
                         failures.worked(&segment);
@@ -77,11 +84,12 @@ impl Upkeep {
 
     /// The copy counts when metadata names it. What is unknown or refused is looked at anew in the next pass, and what was
     /// copied until then is still there.
-    async fn take_copy(&self, job: CopyJob, pool: &Pool, pace: &mut Pace) -> Result<u64, Unrepaired> {
+    async fn take_copy(&self, job: CopyJob, pool: &Pool, pace: &Pace) -> Result<u64, Unrepaired> {
         let CopyJob { segment: record, replaces, sources, .. } = job;
         let (segment, ver) = (record.segment, record.ver);
         let me = Member { bookie: self.registered.bookie, instance: self.ids.instance };
-        let copying_ms = record.bytes.saturating_mul(2_000) / self.config.upkeep.gc_bytes_per_second.0.max(1);
+        let copying_ms =
+            record.bytes.saturating_mul(2_000 * CONCURRENCY as u64) / self.config.upkeep.gc_bytes_per_second.0.max(1);
         let ttl_ms = u32::try_from((INTENT_MS + copying_ms).min(86_400_000)).unwrap_or(u32::MAX);
         self.decide(PutIntent { segment, ver, epoch: Epoch(0), member: me, ttl_ms }).await?;
         let address = |source: esker_metadata_core::CopySource| Some((source.member, source.address.parse().ok()?));

@@ -136,7 +136,7 @@ impl Upkeep {
             // Otherwise it was sorted or freed meanwhile.
             if self.live_file(seq).is_some_and(|now| now.id == file.id) {
                 tracing::debug!(file = %file.id, %error, "cannot sort a journal file; copying it forward");
-                self.copy_forward(file, &mut Pace::new(upkeep.gc_bytes_per_second.0)).await?;
+                self.copy_forward(file, &Pace::new(upkeep.gc_bytes_per_second.0)).await?;
                 self.durable(self.journal.look(|state| state.seqs().0)).await?;
                 return self.live_file(seq).map_or(Ok(true), |_| Err(Incomplete::Uncopied(1)));
             }

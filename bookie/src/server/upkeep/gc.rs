@@ -60,7 +60,7 @@ impl Upkeep {
         let (percent_max, gain) = if pressed { (90, 1) } else { (self.config.upkeep.gc_live_percent.into(), 2) };
         for file in light_files(&files, self.config.journal.file_bytes.0, percent_max, gain) {
             // Stopped or refused: the file simply stays.
-            if self.copy_forward(file, &mut memory.pace).await.is_err() {
+            if self.copy_forward(file, &memory.pace).await.is_err() {
                 break;
             }
         }
@@ -146,7 +146,7 @@ impl Upkeep {
     }
 
     /// Writes what counts in `file` again, at the end of the journal.
-    pub(super) async fn copy_forward(&self, file: FileUse, pace: &mut Pace) -> Result<(), Stopping> {
+    pub(super) async fn copy_forward(&self, file: FileUse, pace: &Pace) -> Result<(), Stopping> {
         let files = self.verifying_files();
         let segments = self.journal.look(|state| state.segments_in(file.id.seq));
         tracing::debug!(file = %file.id, live = file.live, segments = segments.len(), "copying a file forward");
@@ -165,7 +165,7 @@ impl Upkeep {
         files: &JournalFiles,
         segment: SegmentId,
         file: u64,
-        pace: &mut Pace,
+        pace: &Pace,
     ) -> Result<bool, Stopping> {
         for (from, to) in self.journal.look(|state| state.entries_in(segment, file)) {
             let mut at = from;

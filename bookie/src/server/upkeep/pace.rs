@@ -14,17 +14,17 @@ use tokio_util::sync::CancellationToken;
 use crate::disk::JournalFiles;
 
 #[derive(Debug)]
-pub(super) struct Pace(RateLimiter<Instant>);
+pub(super) struct Pace(Mutex<RateLimiter<Instant>>);
 
 impl Pace {
     pub fn new(bytes_per_second: u64) -> Self {
-        Self(RateLimiter::new(bytes_per_second.max(1)))
+        Self(Mutex::new(RateLimiter::new(bytes_per_second.max(1))))
     }
 
     /// Accounts for `bytes` that were just moved; how long to wait before more.
-    pub fn after(&mut self, bytes: u64) -> Duration {
+    pub fn after(&self, bytes: u64) -> Duration {
         let now = Instant::now();
-        self.0.reserve(now, bytes).end - now
+        self.0.lock().reserve(now, bytes).end - now
     }
 }
 
@@ -32,7 +32,7 @@ impl Pace {
 /// inside a runtime.
 pub(super) struct Paced {
     pub files: JournalFiles,
-    pace: Mutex<Pace>,
+    pace: Pace,
     cancel: CancellationToken,
 }
 
@@ -40,12 +40,12 @@ const STOPPING: &str = "the bookie is stopping";
 
 impl Paced {
     pub fn new(files: JournalFiles, bytes_per_second: u64, cancel: CancellationToken) -> Self {
-        Self { files, pace: Mutex::new(Pace::new(bytes_per_second)), cancel }
+        Self { files, pace: Pace::new(bytes_per_second), cancel }
     }
 
     /// Accounts for `bytes`, and blocks until the rate allows more. Fails when the bookie stops, however low the rate.
     pub fn wait(&self, bytes: usize) -> Result<(), String> {
-        let wait = self.pace.lock().after(bytes as u64);
+        let wait = self.pace.after(bytes as u64);
         let slept = Handle::current().block_on(self.cancel.run_until_cancelled(tokio::time::sleep(wait)));
         slept.ok_or_else(|| STOPPING.to_owned())
     }

@@ -52,12 +52,12 @@ pub(super) struct Sources {
 
 impl Upkeep {
     pub(super) async fn repair(&self) {
-        let mut pace = Pace::new(self.config.upkeep.gc_bytes_per_second.0);
+        let pace = Pace::new(self.config.upkeep.gc_bytes_per_second.0);
         loop {
             let limbo: Vec<SegmentId> = self.journal.look(|state| state.limbo_segments().collect());
             let mut missing = Vec::new();
             for segment in limbo {
-                match self.cancel.run_until_cancelled(self.repair_segment(segment, &mut pace)).await {
+                match self.cancel.run_until_cancelled(self.repair_segment(segment, &pace)).await {
                     None | Some(Err(Unrepaired::Stopping)) => return,
                     Some(Ok(fetched)) => {
                         self.metrics.repaired(fetched);
@@ -105,7 +105,7 @@ impl Upkeep {
     }
 
     /// Returns how many entries had to be fetched.
-    async fn repair_segment(&self, segment: SegmentId, pace: &mut Pace) -> Result<u64, Unrepaired> {
+    async fn repair_segment(&self, segment: SegmentId, pace: &Pace) -> Result<u64, Unrepaired> {
         let record = self.closed(segment).await?;
         let fetched = self.make_whole(&record, None, pace).await?;
         let seq = self.journal.change(|state| state.clear_limbo(segment, record.last + 1))?;
@@ -120,7 +120,7 @@ impl Upkeep {
         &self,
         record: &ClosedSegment,
         mut sources: Option<Sources>,
-        pace: &mut Pace,
+        pace: &Pace,
     ) -> Result<u64, Unrepaired> {
         let (segment, end) = (record.stored(), record.last + 1);
         let files = self.verifying_files();
