@@ -22,7 +22,7 @@ pub struct Config {
     #[schemars(extend("rank" = "operator"))]
     pub ssd_dir: PathBuf,
     /// Memory for manifest pages and object footers. A page takes about 200 KiB and lists 1,000 segments; a footer
-    /// takes 60 bytes per MiB of log. If not set: 1/128 of the machine's or container's memory, from 8MiB to 256MiB.
+    /// takes 60 bytes per MiB of log. If not set: 1/128 of `gateway.memory-limit`, at least 8MiB.
     pub index_memory: ByteCount,
     /// Interval at which the SSD cache is emptied, so that it keeps no deleted records. 0: never.
     pub erase_interval: Interval,
@@ -45,7 +45,7 @@ pub enum IoEngine {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct PoolConfig {
-    /// Memory for blocks. If not set: 1/32 (`tail`) or 1/64 (`scan`) of the machine's or container's memory, from 8MiB to 1GiB.
+    /// Memory for blocks. If not set: 1/32 (`tail`) or 1/64 (`scan`) of `gateway.memory-limit`, at least 8MiB.
     #[schemars(extend("rank" = "operator"))]
     pub memory: ByteCount,
     /// Disk space for blocks in `ssd-dir`: 0, or at least 64MiB. It is not preallocated. If not set, both pools together take a tenth
@@ -56,13 +56,13 @@ pub struct PoolConfig {
     /// buffers of this size, but at most 32MiB each, are extra. If not set for `scan`: 1/128 of the memory, from 16MiB to 128MiB.
     pub write_queue: ByteCount,
     /// Maximum bytes in flight from the bucket, for all consumers of this pool. If not set for `scan`: 1/64 of the memory, from 64MiB
-    /// to 128MiB.
+    /// to 4GiB.
     pub fetch_bytes: ByteCount,
-    /// Maximum read-ahead per sequential consumer.
+    /// Maximum read-ahead per sequential consumer. If not set for `scan`: 1/128 of the memory, from 32MiB to 256MiB.
     pub read_ahead: ByteCount,
-    /// Memory for records that were read from bookies or the bucket and not yet sent, over all consumers. If it is exhausted, a Kafka
-    /// connection or a native stream still reads one block (about 1 MiB) at a time. If not set: 1/16 of the machine's or container's
-    /// memory, from 32MiB to 1GiB.
+    /// Memory for reading ahead from bookies and the bucket, over all consumers. If it is exhausted, consumers read one block (about
+    /// 1 MiB) at a time, and wait once the unsent records of a tier take 5/4 of it. If not set: 1/16 of `gateway.memory-limit`, at
+    /// least 32MiB.
     pub read_ahead_total: ByteCount,
     /// Maximum read rate of this pool from SSD and the bucket together, in bytes per second. Replays of offloaded
     /// segments that are still on bookies count too. 0: unlimited.

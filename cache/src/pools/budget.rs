@@ -3,17 +3,21 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use bytes::Bytes;
+use tokio::sync::{Mutex, Notify};
+
 /// A byte limit that all readers of a process share. Cheap to clone.
-///
-/// Nothing waits here. A reader that is refused reads less far ahead, so a stalled reader cannot block another.
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<Inner>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inner {
     limit: usize,
     used: AtomicUsize,
     refused: AtomicBool,
+    /// Held by the first of those that wait.
+    queue: Mutex<()>,
+    freed: Notify,
 }
 
 /// Bytes of a [`Budget`], returned on drop.
@@ -25,7 +29,7 @@ pub struct Reservation {
 
 impl Budget {
     pub fn new(limit: usize) -> Self {
-        Self(Arc::new(Inner { limit, used: AtomicUsize::new(0), refused: AtomicBool::new(false) }))
+        Self(Arc::new(Inner { limit, ..Inner::default() }))
     }
 
     pub fn limit(&self) -> usize {
@@ -56,6 +60,27 @@ impl Budget {
         self.reserve_within(bytes, self.speculative_limit())
     }
 
+    /// Waits in order of arrival. A request above the limit waits until nothing else is reserved. Cancel-safe.
+    ///
+    /// Holders of such a budget must release it when they stall and [`Budget::has_waiters`].
+    pub async fn acquire(&self, bytes: usize) -> Reservation {
+        let reserve = || self.reserve_within(bytes, self.limit().max(bytes));
+        if let Some(reserved) = (!self.has_waiters()).then(reserve).flatten() {
+            return reserved;
+        }
+        let _first = self.0.queue.lock().await;
+        loop {
+            match reserve() {
+                Some(reserved) => return reserved,
+                None => self.0.freed.notified().await,
+            }
+        }
+    }
+
+    pub fn has_waiters(&self) -> bool {
+        self.0.queue.try_lock().is_err()
+    }
+
     /// Succeeds even above the limit: for the one read without which a consumer makes no progress.
     pub fn overdraw(&self, bytes: usize) -> Reservation {
         self.0.used.fetch_add(bytes, Ordering::Relaxed);
@@ -80,7 +105,21 @@ impl Reservation {
             Some(more) => used.fetch_add(more, Ordering::Relaxed),
             None => used.fetch_sub(self.bytes - bytes, Ordering::Relaxed),
         };
-        self.bytes = bytes;
+        if std::mem::replace(&mut self.bytes, bytes) > bytes {
+            self.budget.0.freed.notify_one();
+        }
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Keeps the reservation until the last slice of `buffers` is dropped. One slice keeps its whole allocation in memory.
+    pub fn attach<'a>(self, buffers: impl IntoIterator<Item = &'a mut Bytes>) {
+        let reserved = Arc::new(self);
+        for buffer in buffers {
+            *buffer = Bytes::from_owner(Attached { bytes: std::mem::take(buffer), _reserved: reserved.clone() });
+        }
     }
 
     /// Moves up to `bytes` into a reservation of their own.
@@ -88,6 +127,17 @@ impl Reservation {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
         Self { budget: self.budget.clone(), bytes }
+    }
+}
+
+struct Attached {
+    bytes: Bytes,
+    _reserved: Arc<Reservation>,
+}
+
+impl AsRef<[u8]> for Attached {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 
@@ -99,7 +149,27 @@ impl Drop for Reservation {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+
     use super::*;
+
+    #[test]
+    fn waiters_are_served_in_order_when_the_last_slice_is_dropped() {
+        let (budget, mut buffers) = (Budget::new(100), [Bytes::from_static(b"ab"), Bytes::from_static(b"cd")]);
+        budget.acquire(60).now_or_never().expect("fits").attach(&mut buffers);
+        let slice = buffers[1].slice(1..);
+        drop(buffers);
+        let (mut large, mut small) = (pin!(budget.acquire(500)), pin!(budget.acquire(1)));
+        assert!((&mut large).now_or_never().is_none() && (&mut small).now_or_never().is_none());
+        assert!(budget.has_waiters() && slice == "d");
+        drop(slice);
+        let alone = large.now_or_never().expect("nothing else is reserved");
+        assert!((&mut small).now_or_never().is_none());
+        drop(alone);
+        assert!(small.now_or_never().is_some() && !budget.has_waiters());
+    }
 
     #[test]
     fn speculative_reads_leave_a_quarter_and_every_byte_returns() {

@@ -93,8 +93,10 @@ struct Ahead {
 const WINDOW_MIN: usize = 2 << 20;
 /// A segment of at most this many stored bytes is fetched together with its footer.
 const SMALL_SEGMENT: usize = BLOCK_TARGET;
-/// Requests of one scan that may be under way at once, at full window.
+/// Requests of one scan that may be under way at once, at full window. A large window has more.
 const REQUESTS: usize = 4;
+/// Object stores limit the rate of each request.
+const REQUEST_BYTES_MAX: usize = 8 << 20;
 /// A pool that is held to a rate gets pieces of no more than this part of a second's worth: large ones would come in bursts
 /// that take the processors from live traffic, however low the rate.
 const PACED_PART: u64 = 100;
@@ -104,8 +106,8 @@ impl Scan {
         let config = reader.pool(by).config();
         let window_max = config.read_ahead.as_usize().max(WINDOW_MIN);
         let request_max = match config.bytes_per_second.0 {
-            0 => usize::MAX,
-            rate => usize::try_from(rate / PACED_PART).unwrap_or(usize::MAX).max(1),
+            0 => REQUEST_BYTES_MAX,
+            rate => usize::try_from(rate / PACED_PART).unwrap_or(usize::MAX).clamp(1, REQUEST_BYTES_MAX),
         };
         let _counted = reader.pool(by).join_scans();
         Self {

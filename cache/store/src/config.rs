@@ -26,13 +26,14 @@ pub struct StoreConfig {
     /// Part size of multipart uploads, at least 5 MiB. Each upload holds `parts-in-flight` + 1 parts in memory. An
     /// object can have at most 10,000 parts.
     pub part_bytes: ByteCount,
-    /// Parts in flight per upload.
+    /// Parts in flight per upload, and reads in flight to verify it. If not set: 4 to 16, depending on memory.
     pub parts_in_flight: u32,
     /// Maximum concurrent requests for waiting clients.
     pub foreground_requests: u32,
-    /// Concurrent requests of replays. At 30 ms a request, 64 requests of one block each carry about 1.5 GB/s.
+    /// Concurrent requests of replays. At 30 ms a request, 64 requests of one block each carry about 1.5 GB/s. If not set:
+    /// 16 per core, from 64 to 1024.
     pub replay_requests: u32,
-    /// Maximum concurrent offload requests.
+    /// Maximum concurrent offload requests. If not set: `parts-in-flight` times `objects.concurrency`, at least 16.
     pub offload_requests: u32,
     /// Maximum concurrent background requests, such as those of sweeps and manifest merges.
     pub background_requests: u32,

@@ -4,6 +4,7 @@
 #[macro_use]
 pub mod print;
 
+mod allocator;
 pub mod build;
 pub mod errors;
 pub mod exposition;
@@ -19,4 +20,4 @@ pub mod resources;
 
 /// Also keeps allocation failures errors instead of aborts where lengths come from outside.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;

@@ -4,7 +4,8 @@
 //! unmapped, 10 ms and more where a replay has just freed its buffers.
 
 use std::io;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t};
 
@@ -16,16 +17,31 @@ const PURGE_DELAY: mi_option_t = 15;
 /// So long that no allocation ever finds it over; not "never", which would also forget what there is to give back.
 const NEVER_MS: libc::c_long = 1 << 30;
 
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+static LIMIT: AtomicU64 = AtomicU64::new(0);
+
+/// Above two thirds of `bytes`, free memory is returned without delay.
+pub fn set_limit(bytes: u64) {
+    LIMIT.store(bytes, Ordering::Relaxed);
+}
+
 /// From now on, until the process ends.
 ///
 /// # Errors
 /// There is no thread to be had.
 pub fn return_in_background() -> io::Result<()> {
     keep();
+    crate::allocator::configure();
     std::thread::Builder::new().name("esker-memory".to_owned()).spawn(|| {
+        let mut returned = Instant::now();
         loop {
-            std::thread::sleep(EVERY);
-            give_back();
+            std::thread::sleep(CHECK_INTERVAL);
+            let limit = LIMIT.load(Ordering::Relaxed);
+            if returned.elapsed() >= EVERY || (limit > 0 && esker_threads::resident_bytes() > Some(limit / 3 * 2)) {
+                give_back();
+                returned = Instant::now();
+            }
         }
     })?;
     Ok(())

@@ -15,6 +15,7 @@ use esker_gateway_data::gateway::Gateway;
 use esker_gateway_data::read::ReadPath;
 use esker_gateway_data::security::{Security, audit_log, rights};
 use esker_gateway_data::storage::bucket::Bucket;
+use esker_gateway_data::storage::memory::Memory;
 use esker_gateway_data::storage::pace::Pace;
 use esker_gateway_data::storage::partition::Handles;
 use esker_gateway_data::storage::tail::TailCache;
@@ -75,6 +76,7 @@ impl Parts {
             ClientConfig {
                 read_timeout: config.read.timeout.0,
                 read_concurrency: config.read.concurrency as usize,
+                connections: config.append.bookie_connections as usize,
                 ..ClientConfig::default()
             },
             cancel.clone(),
@@ -133,6 +135,7 @@ impl Parts {
             bookies,
             damaged: parking_lot::Mutex::default(),
             read_ahead: bucket.as_ref().map_or_else(own_budget, Bucket::read_ahead),
+            memory: Memory::new(&config),
             bucket,
             replay_threads,
             offload_threads: Bulk::for_offload(),
@@ -212,6 +215,8 @@ impl Parts {
         tasks.spawn(gateway.security.passwords.clone().follow_keys(cancel.clone()));
         tasks.spawn(rights::watch(gateway.security.clone(), cancel.clone()));
         tasks.spawn(reborn::watch(gateway.cluster.view.clone(), gateway.cluster.fault.clone(), cancel.clone()));
+        let (storage, limit) = (gateway.storage.clone(), gateway.config.memory_limit.0);
+        tasks.spawn(cancel.clone().run_until_cancelled_owned(async move { storage.memory.watch(limit).await }));
         tasks.spawn(conditions::watch_damage(gateway.clone(), cancel.clone()));
         tasks.spawn(conditions::watch(gateway.clone(), cancel.clone()));
         tasks.spawn(gateway.telemetry.usage.clone().follow(cancel.clone()));

@@ -124,3 +124,30 @@ async fn acls_are_checked_on_every_fetch_of_a_session() {
     assert_eq!(listed(&denied), [(0, false)]);
     assert_eq!(denied.responses[0].partitions[0].error_code, code::TOPIC_AUTHORIZATION_FAILED);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_partitions_return_after_a_record_a_seek_and_a_revoked_acl() {
+    let (_world, mut admin, mut ann) = two_users().await;
+    admin.create("t", 300, &[]).await;
+    allow(&mut admin, vec![rule(TOPIC, "t", READ)]).await;
+    let (at, mut id) = (|offset| (0..300).map(|index| (index, offset)).collect::<Vec<_>>(), 0);
+    for epoch in [0, 2] {
+        for index in 0..300 {
+            produce(&mut admin, index).await;
+        }
+        let response = ann.fetch(11, request(id, epoch, &if id == 0 { at(0) } else { Vec::new() })).await;
+        id = response.session_id;
+        assert_eq!(listed(&response).iter().filter(|(_, has_records)| *has_records).count(), 300);
+        assert_eq!(listed(&ann.fetch(11, request(id, epoch + 1, &at(i64::from(epoch / 2 + 1)))).await), []);
+    }
+    let waiting =
+        |epoch, positions| fetch::Request { max_wait_ms: 29_000, min_bytes: 1, ..request(id, epoch, positions) };
+    let (response, ()) = tokio::join!(ann.fetch(11, waiting(4, &[])), produce(&mut admin, 7));
+    assert_eq!(listed(&response), [(7, true)]);
+    assert_eq!(listed(&ann.fetch(11, waiting(5, &[(7, 3), (9, 0)])).await), [(9, true)]);
+    assert_eq!(listed(&ann.fetch(11, request(id, 6, &[(9, 2)])).await), []);
+    let (response, _) = tokio::join!(ann.fetch(11, waiting(7, &[])), take_back(&mut admin, "t"));
+    let codes: Vec<_> =
+        response.responses.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code).collect();
+    assert_eq!(codes, [code::TOPIC_AUTHORIZATION_FAILED; 300]);
+}

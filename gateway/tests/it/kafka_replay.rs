@@ -17,7 +17,7 @@ const GATEWAY: &str = "gateway-1";
 const RECORD: usize = 12_000;
 const PATIENT_MS: i32 = 29_000;
 
-async fn start(world: &mut World, change: impl FnOnce(&mut Config)) -> Kafka {
+pub async fn start(world: &mut World, change: impl FnOnce(&mut Config)) -> Kafka {
     let change = |config: &mut Config| {
         config.kafka.listen = "127.0.0.1:0".to_owned();
         config.tail_cache = ByteCount::kib(64);
@@ -40,7 +40,7 @@ async fn with_small_responses(tail_cache: ByteCount) -> (World, Kafka) {
 }
 
 /// One batch of one incompressible record for each partition. Retries while a leader recovers.
-async fn produce(kafka: &mut Kafka, topic: &str, partitions: Range<i32>, bytes: usize) {
+pub async fn produce(kafka: &mut Kafka, topic: &str, partitions: Range<i32>, bytes: usize) {
     let mut builder = BatchBuilder::new(Compression::None, 1_024);
     builder.push(1, None, Some(&payload(bytes, bytes as u64, false)), &[]);
     let batch = builder.build(None).into_bytes();
@@ -85,7 +85,7 @@ async fn advance(kafka: &mut Kafka, positions: &mut [(i32, i64)], partition_max_
 }
 
 /// Reads offsets [0, `end`) of each partition, and checks that each comes once and in order. Returns the bytes.
-async fn replay(kafka: &mut Kafka, topic: &str, partitions: i32, end: i64, partition_max_bytes: i32) -> u64 {
+pub async fn replay(kafka: &mut Kafka, topic: &str, partitions: i32, end: i64, partition_max_bytes: i32) -> u64 {
     let (mut positions, mut bytes): (Vec<_>, _) = ((0..partitions).map(|index| (index, 0)).collect(), 0);
     while !positions.is_empty() {
         let request = fetch::Request { max_wait_ms: PATIENT_MS, ..fetch_of(topic, &positions, partition_max_bytes) };
@@ -104,7 +104,7 @@ async fn replay(kafka: &mut Kafka, topic: &str, partitions: i32, end: i64, parti
 }
 
 /// The sum of the metric's lines that begin with `prefix`.
-fn metric(world: &World, prefix: &str) -> u64 {
+pub fn metric(world: &World, prefix: &str) -> u64 {
     let text = world.gateways[GATEWAY].metrics();
     let lines = text.lines().filter(|line| line.starts_with(prefix));
     lines.map(|line| line.rsplit(' ').next().and_then(|value| value.parse::<u64>().ok()).expect("a number")).sum()

@@ -41,6 +41,7 @@ mod kafka_transactions;
 mod kafka_transactions_fuzz;
 mod kafka_validation;
 mod lost_markers;
+mod memory;
 mod mirror;
 mod moves;
 mod native_identity;

@@ -13,6 +13,7 @@ mod force_close;
 mod group;
 pub mod health;
 pub mod help;
+mod memory;
 mod mirror;
 mod nodes;
 mod partition;

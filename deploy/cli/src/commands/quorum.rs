@@ -252,6 +252,9 @@ async fn status(connect: &crate::args::Connect, json: bool) -> Result<()> {
     if let Some(summary) = super::zones::summary(&status.bookies) {
         println!("{summary}");
     }
+    for (gateway, memory) in &releases.memory {
+        println!("memory of {gateway}: {memory}");
+    }
     for warning in &status.warnings {
         println!("warning: {warning}");
     }

@@ -1,4 +1,4 @@
-//! The release and commit that each node runs, for `esker cluster status`.
+//! The release and commit that each node runs, and the memory of gateways, for `esker cluster status`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,6 +8,8 @@ use esker_client::{Admin, ErrorCode};
 use esker_types::about::AskAbout;
 use futures_util::stream::{self, StreamExt};
 use serde_json::{Value, json};
+
+use super::memory::Memory;
 
 /// For all nodes together: the status must also arrive during an outage.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -20,7 +22,11 @@ struct Release {
 }
 
 /// By role and name. A node is missing if it does not respond, or if the user lacks DescribeConfigs on the cluster.
-pub struct Releases(BTreeMap<(String, String), Release>);
+pub struct Releases {
+    found: BTreeMap<(String, String), Release>,
+    /// By gateway.
+    pub memory: BTreeMap<String, Memory>,
+}
 
 impl Releases {
     pub async fn of(admin: &Admin, status: &ClusterStatus) -> Self {
@@ -32,18 +38,24 @@ impl Releases {
             .map(|node| ("bookie", &node.name));
         let metadata = status.metadata.iter().filter(|node| node.live).map(|node| ("metadata", &node.name));
         let requests = gateways.chain(bookies).chain(metadata).map(async |(role, name)| {
-            ((role.to_owned(), name.clone()), admin.about_node(Some(role), name, AskAbout::default()).await)
+            (
+                (role.to_owned(), name.clone()),
+                admin.about_node(Some(role), name, AskAbout { metrics: role == "gateway", events: false }).await,
+            )
         });
         let responses = stream::iter(requests).buffer_unordered(PARALLEL).take_until(tokio::time::sleep(TIMEOUT));
-        let (mut responses, mut found) = (std::pin::pin!(responses), BTreeMap::new());
+        let (mut responses, mut found, mut memory) = (std::pin::pin!(responses), BTreeMap::new(), BTreeMap::new());
         while let Some((node, response)) = responses.next().await {
             match response {
-                Ok(about) => _ = found.insert(node, parse(&about.build)),
+                Ok(about) => {
+                    memory.extend(Memory::of(&about).filter(|_| node.0 == "gateway").map(|of| (node.1.clone(), of)));
+                    found.insert(node, parse(&about.build));
+                }
                 Err(error) if error.code() == Some(ErrorCode::NotAuthorized) => break,
                 Err(_) => {}
             }
         }
-        Self(found)
+        Self { found, memory }
     }
 
     /// `0.2.0 (74bac6882)`
@@ -55,19 +67,22 @@ impl Releases {
         }
     }
 
-    /// Adds `release` and `commit` to each node of the status document.
+    /// Adds `release` and `commit` to each node of the status document, and `memory` to each gateway.
     pub fn add_to(&self, status: &mut Value) {
         for (role, key) in [("metadata", "metadata"), ("bookie", "bookies"), ("gateway", "gateways")] {
             for node in status[key].as_array_mut().into_iter().flatten() {
                 let release = node["name"].as_str().and_then(|name| self.get(role, name));
                 node["release"] = json!(release.map(|release| &release.version));
                 node["commit"] = json!(release.and_then(|release| release.commit.as_ref()));
+                if role == "gateway" {
+                    node["memory"] = json!(node["name"].as_str().and_then(|name| self.memory.get(name)));
+                }
             }
         }
     }
 
     fn get(&self, role: &str, name: &str) -> Option<&Release> {
-        self.0.get(&(role.to_owned(), name.to_owned()))
+        self.found.get(&(role.to_owned(), name.to_owned()))
     }
 }
 

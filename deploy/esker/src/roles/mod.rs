@@ -1,11 +1,11 @@
 //! The roles that a process can have, each alone or all in one.
 
 mod about;
-mod cache_sizes;
 mod certificates;
 mod console;
 mod files;
 mod single;
+mod sizing;
 mod standalone;
 
 pub use files::{BookieFile, GatewayFile, MetadataFile};

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::about::Process;
 use super::certificates::Certificates;
 use super::files::{BookieFile, GatewayFile, MetadataFile};
-use super::{cache_sizes, console};
+use super::{console, sizing};
 
 /// A role's configuration, and whence each setting comes.
 pub struct Configured<C> {
@@ -90,8 +90,8 @@ pub async fn bookie(configured: Configured<BookieFile>) -> Result<()> {
 
 pub async fn gateway(configured: Configured<GatewayFile>) -> Result<()> {
     let Configured { mut file, mut settings } = configured;
-    cache_sizes::apply(&mut file.gateway, &mut settings);
     let recent = logging::start("info,openraft=warn,foyer_storage=warn");
+    sizing::apply(&mut file.gateway, &mut settings);
     limits::raise();
     let network = links(NodeRole::Gateway, &file.gateway.node_name, &file.node)?;
     let cancel = CancellationToken::new();

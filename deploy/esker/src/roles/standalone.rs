@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use super::about::Process;
 use super::certificates::Certificates;
 use super::files::StandaloneFile;
-use super::{cache_sizes, console};
+use super::{console, sizing};
 
 pub const METADATA_LINK: &str = "inproc:metadata";
 const GATEWAY_LINK: &str = "inproc:gateway";
@@ -51,8 +51,8 @@ pub async fn standalone(args: Standalone) -> Result<()> {
     let door = Door::open(&args.http, "standalone", Box::new(|| Err("is starting".to_owned())))?;
     let mut config = with_bucket(config, &args)?;
     let mut settings = settings(&layers, &config, &args)?;
-    cache_sizes::default_ssd_dir(&mut config.gateway, &mut settings, &args.data.join("cache"));
-    cache_sizes::apply(&mut config.gateway, &mut settings);
+    sizing::default_ssd_dir(&mut config.gateway, &mut settings, &args.data.join("cache"));
+    sizing::apply(&mut config.gateway, &mut settings);
     let process = Process::new(settings, recent, door.clone());
     let public_url = console::public_url(&config.gateway.console.public_url)?;
     let roles = Roles::start(&args, config, process).await?;

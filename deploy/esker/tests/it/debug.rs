@@ -139,7 +139,7 @@ async fn no_secret_leaves_and_each_setting_says_whence_it_comes() {
         assert_eq!(told(&gateway["gateway.zone"]), ["\"password=[hidden]\"", "flag", "--set gateway.zone"]);
         let name = ["\"https://[hidden]@example.org/name\"", "flag", "--set gateway.tokens.name-claim"];
         assert_eq!(told(&gateway["gateway.tokens.name-claim"]), name);
-        assert_eq!(told(&gateway["gateway.kafka.fetch-total"]), ["\"256MiB\"", "default", ""]);
+        assert_eq!(told(&gateway["gateway.kafka.fetch-bytes-max"]), ["\"55MiB\"", "default", ""]);
         assert_eq!(told(&gateway["--quic"]), [&*broker.quic, "flag", "--quic"]);
         assert_eq!(told(&bookie["bookie.read.concurrency"]), ["7", "environment", "ESKER_BOOKIE__READ__CONCURRENCY"]);
         assert!(!bookie.contains_key("gateway.zone"));

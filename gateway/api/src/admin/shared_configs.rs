@@ -52,8 +52,7 @@ pub fn check_alter(caller: Caller<'_>, topic: &str, name: &str, changes: &[Setti
 impl<'a> Others<'a> {
     fn of(caller: Caller<'_>, name: &'a str, is_other: impl Fn(&TopicRecord) -> bool) -> Self {
         caller.gateway.cluster.view.read(|state| {
-            let topics = state.state_topics().filter_map(|found| state.data_topic(found));
-            let topics = topics.filter(|other| is_other(other));
+            let topics = state.subscribed_topics(name).filter(|other| is_other(other));
             let topics =
                 topics.filter_map(|other| Some((other.name.clone(), state.subscription(other.id, name)?.kind)));
             let configs = state.group(name).map_or(GroupSettings::NONE, |group| group.settings.clone());

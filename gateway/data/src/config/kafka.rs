@@ -48,10 +48,12 @@ pub struct KafkaConfig {
     /// Maximum bytes of requests in flight per connection. At the limit, the gateway stops reading from it. A single
     /// request can exceed it.
     pub connection_inflight: ByteCount,
-    /// Maximum bytes of requests in flight on all connections together.
+    /// Maximum bytes of requests in flight on all connections together. If not set: 1/16 of `memory-limit`, at least
+    /// `request-bytes-max`.
     pub total_inflight: ByteCount,
-    /// Maximum memory of all decoded requests in flight; a request decodes to up to 20 times its size. The default fits
-    /// 2,000 consumers of 1,000 partitions each. At the limit, each connection can still send one small request.
+    /// Maximum memory of all decoded requests in flight; a request decodes to up to 20 times its size. 256MiB fits
+    /// 1,000 consumers of 1,000 partitions each. At the limit, each connection can still send one small request. If not set: 1/16
+    /// of `memory-limit`.
     pub total_decoded: ByteCount,
     /// Maximum number of requests in flight per connection. Clients normally send up to 5.
     pub pipeline: u32,
@@ -59,7 +61,8 @@ pub struct KafkaConfig {
     pub first_request_timeout: Interval,
     /// A partly received request must be complete within this time, or the connection is closed.
     pub request_timeout: Interval,
-    /// A connection is closed if its client reads nothing of a response for this long.
+    /// A connection is closed if its client reads nothing of a response for this long, or for 2 s while other consumers
+    /// wait for the memory of its records.
     pub write_timeout: Interval,
     /// An idle connection is closed after this time (Kafka's `connections.max.idle.ms`).
     pub idle_timeout: Interval,
@@ -69,12 +72,13 @@ pub struct KafkaConfig {
     /// one batch each, or take turns if they are in the tail cache. Below a round-trip time of 1 ms, responses are smaller, down to 1 MiB.
     /// Raise it for consumers with a round-trip time of more than about 50 ms.
     pub fetch_bytes_target: ByteCount,
-    /// Maximum record bytes in all unsent fetch responses. Near the limit, responses shrink, down to one batch.
+    /// Maximum record bytes in all unsent fetch responses. Near the limit, responses shrink, down to one batch. If not set:
+    /// 1/16 of `memory-limit`, at least `fetch-bytes-max`.
     pub fetch_total: ByteCount,
     /// Upper limit for a consumer's `fetch.max.wait.ms`.
     pub fetch_wait_max: Interval,
     /// Memory for incremental fetch sessions, about 400 bytes a partition. One session may take a quarter of it. A client that gets no
-    /// session sends full fetch requests. 0 disables sessions.
+    /// session sends full fetch requests. 0 disables sessions. If not set: 1/32 of `memory-limit`.
     pub fetch_sessions_total: ByteCount,
     /// Partitions, over all connections, that keep their read position on bookies or in the bucket between fetches. Others look it up
     /// again for each read. `objects.cache.scan.read-ahead-total` limits the memory for their records.
@@ -97,8 +101,8 @@ impl Default for KafkaConfig {
             connections_per_address: 4_096,
             request_bytes_max: ByteCount::mib(100),
             connection_inflight: ByteCount::mib(32),
-            total_inflight: ByteCount::mib(512),
-            total_decoded: ByteCount::mib(512),
+            total_inflight: ByteCount::mib(256),
+            total_decoded: ByteCount::mib(256),
             pipeline: 128,
             first_request_timeout: Interval::secs(10),
             request_timeout: Interval::secs(30),

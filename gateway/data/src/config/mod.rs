@@ -63,9 +63,12 @@ pub struct Config {
     pub internal: InternalConfig,
     /// Number of shard tasks; each partition belongs to one. 0: one per core.
     pub shards: u32,
-    /// Memory for the newest records of all partitions. It should cover the usual lag of live consumers. If not set:
-    /// 1/16 of the machine's or container's memory, from 32MiB to 4GiB.
+    /// Memory that the process may use. All caches and buffers that are not set derive from it. 0: the memory of the
+    /// container or machine. Set it if the gateway shares a machine.
     #[schemars(extend("rank" = "operator"))]
+    pub memory_limit: ByteCount,
+    /// Memory for the newest records of all partitions. It should cover the usual lag of live consumers. If not set:
+    /// 1/16 of `memory-limit`, at least 32MiB.
     pub tail_cache: ByteCount,
     /// Limits and timeouts for produce requests.
     pub append: AppendConfig,
@@ -130,7 +133,8 @@ pub struct QuicConfig {
     pub stream_window: ByteCount,
     /// Receive window of a connection, for all its streams together.
     pub connection_window: ByteCount,
-    /// Send window of a connection. Limits the memory that a slow consumer uses.
+    /// Send window of a connection. Limits the memory that a slow consumer uses. If not set: 1/256 of
+    /// `memory-limit`, from 4MiB to 16MiB.
     pub send_window: ByteCount,
     /// Maximum bytes of frames and unacknowledged batches per connection, in addition to the QUIC windows.
     pub ingress_per_connection: ByteCount,
@@ -169,8 +173,12 @@ pub struct AppendConfig {
     /// Maximum unacknowledged bytes per partition. At the limit, the gateway stops reading from its producers. 16 MiB
     /// is 40 ms at 400 MB/s, far more than bookies need.
     pub partition_inflight: ByteCount,
-    /// Maximum unacknowledged bytes of all partitions together. Limits the memory of the write path.
+    /// Maximum unacknowledged bytes of all partitions together. Limits the memory of the write path. If not set: 1/16 of
+    /// `memory-limit`.
     pub total_inflight: ByteCount,
+    /// Connections to each bookie for writes, and as many for reads. Clouds limit the rate of each connection. If not set: one
+    /// for every three cores, at most 16.
+    pub bookie_connections: u32,
     /// A batch that is not acknowledged within this time fails with a timeout; it may still be stored.
     pub timeout: Interval,
     /// How long a new leader waits for an unresponsive bookie of the open segment if the other bookies have restarted.
@@ -191,9 +199,12 @@ pub struct AppendConfig {
 pub struct ReadConfig {
     /// Maximum bytes per push to a native consumer, unless a single batch is larger.
     pub push_bytes: ByteCount,
-    /// Read-ahead of a replay from bookies.
+    /// Maximum size of a read from bookies. A consumer that catches up has up to four in flight per partition.
     pub ahead_bytes: ByteCount,
-    /// Maximum concurrent reads from bookies, for all clients.
+    /// Memory for records that subscriptions hold ahead of their consumers. Short reads can double it. If not set: 1/32 of
+    /// `memory-limit`.
+    pub subscriptions_total: ByteCount,
+    /// Maximum concurrent reads from bookies, for all clients. If not set: 8 per core, at least 64.
     pub concurrency: u32,
     /// If a bookie does not respond to a read within this time, another replica is tried.
     pub timeout: Interval,
@@ -218,6 +229,7 @@ impl Default for Config {
             console: ConsoleConfig::default(),
             internal: InternalConfig::default(),
             shards: 0,
+            memory_limit: ByteCount(0),
             tail_cache: ByteCount::mib(256),
             append: AppendConfig::default(),
             read: ReadConfig::default(),
@@ -273,6 +285,7 @@ impl Default for AppendConfig {
         Self {
             partition_inflight: ByteCount::mib(16),
             total_inflight: ByteCount::mib(256),
+            bookie_connections: 1,
             timeout: Interval::secs(30),
             recovery_wait: Interval(esker_bookie_core::recovery::RecoveryLimits::default().member_wait),
             stream_pipeline: 1024,
@@ -287,6 +300,7 @@ impl Default for ReadConfig {
         Self {
             push_bytes: ByteCount::mib(1),
             ahead_bytes: ByteCount::mib(4),
+            subscriptions_total: ByteCount::mib(128),
             concurrency: 64,
             timeout: Interval::secs(5),
             replays_yield: true,
@@ -342,6 +356,11 @@ impl Config {
         within("shards", self.shards.into(), 0, 1024)?;
         within("append.partition-inflight", self.append.partition_inflight.0, BATCH_BYTES_MAX, 1 << 30)?;
         within("append.total-inflight", self.append.total_inflight.0, self.append.partition_inflight.0, 1 << 34)?;
+        if self.memory_limit.0 != 0 {
+            within("memory-limit", self.memory_limit.0, 128 << 20, 1 << 50)?;
+        }
+        within("append.bookie-connections", self.append.bookie_connections.into(), 1, 64)?;
+        within("read.subscriptions-total", self.read.subscriptions_total.0, 1 << 20, 1 << 40)?;
         within("append.timeout", millis(self.append.timeout), 100, 600_000)?;
         within("append.recompressions", self.append.recompressions.into(), 1, 1 << 10)?;
         if self.append.rate_max.0 != 0 {

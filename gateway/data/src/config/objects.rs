@@ -28,7 +28,7 @@ pub struct ObjectsConfig {
     /// encrypted with it. Keep a copy outside the cluster for `esker recover`. Empty (default): a restore has no passwords.
     pub credentials_key_file: PathBuf,
     /// Number of segments that are offloaded concurrently. Each uses one core for compression, and about 70 MiB of
-    /// memory. If not set, it is 2 in a machine or container with less than 3 GiB.
+    /// memory. If not set: one per core and at least 4, but at most one per 768MiB of `memory-limit` and at least 2.
     #[schemars(extend("rank" = "operator"))]
     pub concurrency: u32,
     /// Segments smaller than this share an object with other small segments of the gateway, to save requests. 0: one
@@ -59,9 +59,11 @@ pub struct ObjectsConfig {
     /// Pause between scrub passes, which check that the objects and manifest pages of this gateway's partitions exist. A second
     /// pass verifies every checksum and pauses seven times as long. 0 disables the scrub.
     pub scrub_interval: Interval,
-    /// Bytes per second that each scrub pass reads from the bucket. A request counts as at least 128 KiB.
+    /// Bytes per second that each scrub pass reads from the bucket. A request counts as at least 128 KiB. With the default,
+    /// the rate grows with the stored bytes, so that verifying them takes about 30 days at most.
     pub scrub_rate: ByteCount,
-    /// Memory for record keys during compaction; 128 MiB holds 3.9 million. More keys take several passes.
+    /// Memory for record keys during compaction; 128 MiB holds 3.9 million. More keys take several passes. If not set:
+    /// 1/32 of `memory-limit`, at most 4GiB.
     pub clean_memory: ByteCount,
     /// Maximum backoff after offload failures of a partition. The backoff starts at 100 ms and doubles.
     pub retry_max: Interval,

@@ -26,6 +26,8 @@ pub(super) struct BucketCursor {
     fed_to: Offset,
     /// Something was read.
     begun: bool,
+    /// The decoded size of the last block.
+    pub block_bytes: usize,
 }
 
 impl BucketCursor {
@@ -36,7 +38,7 @@ impl BucketCursor {
             ErrorInfo::new(ErrorCode::OffsetNotAvailable, message)
         })?;
         let scan = bucket.reader.scan(Start::Offset(offset), For::Scan);
-        Ok(Self { path: path.clone(), scan, offset, fed_to: offset, begun: false })
+        Ok(Self { path: path.clone(), scan, offset, fed_to: offset, begun: false, block_bytes: 0 })
     }
 
     /// At a segment whose place metadata knows.
@@ -100,6 +102,7 @@ impl BucketCursor {
             };
             let entries: Result<Vec<_>, _> = block.entries().map(|entry| entry.map(|entry| entry.bytes)).collect();
             let entries = entries.map_err(|e| ErrorInfo::new(ErrorCode::Internal, e.to_string()))?;
+            self.block_bytes = entries.iter().map(|entry| entry.len()).sum();
             let mut found = readable(&entries, self.offset, Offset::MAX, false)?;
             if let Some(footer) = self.scan.footer() {
                 let (aborted, compacted): (Arc<[Aborted]>, _) =

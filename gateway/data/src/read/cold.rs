@@ -1,18 +1,20 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use esker_bookie_client::{ReadFailure, ReadRange};
+use esker_bookie_client::ReadRange;
 use esker_bookie_core::wire::READ_BYTES_MAX;
-use esker_cache::{For, Reservation};
+use esker_cache::{Budget, For, Reservation};
+use esker_cache_core::object::BLOCK_TARGET;
 use esker_gateway_core::partition::{Location, SegmentPlace, locate_closed};
 use esker_metadata_core::{ClosedSegment, RootPlace};
 use esker_types::entry::ENTRY_HEADER_LEN;
 use esker_types::error::ErrorInfo;
 use esker_types::{EntryHeader, EntryId, EntryKind, ErrorCode, Member, Offset, PartitionId, TopicId};
 use tokio::sync::oneshot;
-use tokio_util::task::AbortOnDropHandle;
 
+use super::ahead::ReadAhead;
 use super::bucket::BucketCursor;
 use super::damage::{one_entry, read_error};
 use super::{Chunk, Origin, ReadError};
@@ -30,6 +32,10 @@ pub struct ColdReader {
     origin: Origin,
     /// A further limit on one read from bookies, beside `read.ahead-bytes`.
     pub(super) bookie_bytes_max: usize,
+    /// The limit in effect.
+    read_bytes: usize,
+    /// See [`super::PartitionReader::charge_memory`].
+    pub(super) is_charged: bool,
 }
 
 /// Where reading goes on.
@@ -38,23 +44,32 @@ struct Cursor {
     next: EntryId,
     /// Offset that `next` begins at or before.
     offset: Offset,
-    ahead: Option<Ahead>,
+    ahead: ReadAhead,
     /// The last read was short, because the entries lie far apart in a journal file that is not sorted yet.
     is_scattered: bool,
 }
 
-/// The next read from bookies. Dropping it cancels the read.
-struct Ahead {
-    task: AbortOnDropHandle<Result<Vec<Bytes>, ReadFailure>>,
-    _reserved: Reservation,
-}
-
-/// Closed segments with more entries than this are searched by halves before they are read.
+/// The size of reads from bookies while half of their memory is in use.
+const SHORT_READ_BYTES: usize = 1 << 20;
+/// Charged for each entry beside its batches.
+const ENTRY_OVERHEAD: usize = 256;
+/// Closed segments with more entries than this are searched before they are read.
 const SCAN_MAX: u64 = 2;
+/// The first steps of a search interpolate. Later ones bisect, in case the entries differ widely.
+const INTERPOLATIONS: u32 = 4;
 
 impl ColdReader {
     pub fn new(path: Arc<ReadPath>, source: ReadSource) -> Self {
-        Self { path, source, cursor: None, bucket: None, origin: Origin::Bookies, bookie_bytes_max: usize::MAX }
+        Self {
+            path,
+            source,
+            cursor: None,
+            bucket: None,
+            origin: Origin::Bookies,
+            bookie_bytes_max: usize::MAX,
+            read_bytes: 0,
+            is_charged: false,
+        }
     }
 
     /// Where what was read last came from.
@@ -67,9 +82,13 @@ impl ColdReader {
         // One of the places where the offset should be did not give it: the next one is the last that is asked.
         let mut missed = false;
         self.path.storage.pace.on_read();
+        let budget = &self.path.storage.memory.bookie_reads;
+        let allowed = if budget.used() > budget.limit() / 2 { SHORT_READ_BYTES } else { READ_BYTES_MAX as usize };
+        self.read_bytes = self.path.config.read.ahead_bytes.as_usize().min(self.bookie_bytes_max).min(allowed);
         loop {
             if let Some(mut bucket) = self.bucket.take().filter(|bucket| bucket.offset == offset) {
                 let partition = self.source.partition();
+                let reserved = self.reserve(&self.path.storage.memory.bucket_reads, BLOCK_TARGET).await;
                 let read = async move {
                     let found = bucket.read(partition).await;
                     (bucket, found)
@@ -79,8 +98,9 @@ impl ColdReader {
                 };
                 match found {
                     Ok(found) if !found.is_empty() => {
+                        let bytes = bucket.block_bytes;
                         (self.bucket, self.origin) = (Some(bucket), Origin::Bucket);
-                        return Ok(Chunk::Entries(found));
+                        return Ok(charged(found, reserved, bytes));
                     }
                     // A manifest and an object that do not agree: asking again would not end.
                     Ok(_) if !bucket.has_begun() => {
@@ -96,6 +116,7 @@ impl ColdReader {
                     Err(_) => missed = true,
                 }
             }
+            let mut reserved = None;
             let mut cursor =
                 match self.cursor.take().filter(|cursor| cursor.offset == offset && cursor.next < cursor.place.entries)
                 {
@@ -113,9 +134,15 @@ impl ColdReader {
                             self.bucket = Some(self.object(offset, &place)?);
                             continue;
                         }
-                        Location::Segment(place) => self.seek(place, offset).await?,
+                        Location::Segment(place) => {
+                            reserved = self.reserve(&self.path.storage.memory.bookie_reads, self.read_bytes).await;
+                            self.seek(place, offset).await?
+                        }
                     },
                 };
+            if reserved.is_none() {
+                reserved = self.reserve(&self.path.storage.memory.bookie_reads, self.read_bytes).await;
+            }
             let entries = match (self.fetch(&mut cursor).await, &cursor.place.object) {
                 (Ok(entries), object) => {
                     // Who reads what is in the bucket already replays: the budget of replays holds for it here too.
@@ -137,7 +164,7 @@ impl ColdReader {
                 (Err(error), _) => return Err(error),
             };
             if let Some(found) = self.go_on(cursor, &entries, offset)? {
-                return Ok(Chunk::Entries(found));
+                return Ok(charged(found, reserved, entries.iter().map(Bytes::len).sum()));
             }
         }
     }
@@ -156,7 +183,7 @@ impl ColdReader {
         let found = readable(entries, offset, place.end_offset, place.stored != place.segment)?;
         if let Some(last) = found.last() {
             cursor.offset = last.end_offset;
-            self.read_ahead(&mut cursor);
+            self.read_ahead(&mut cursor, entries.len(), bytes);
             self.cursor = Some(cursor);
             return Ok(Some(found));
         }
@@ -224,9 +251,14 @@ impl ColdReader {
     /// Finds an entry at or shortly before the one that holds `offset`: the last whose base offset is not above it.
     async fn seek(&self, place: SegmentPlace, offset: Offset) -> Result<Cursor, ReadError> {
         let (mut low, mut high) = (place.from_entry, place.entries);
+        let (mut offsets, mut steps) = (place.base_offset..place.end_offset, 0);
         // Invariant: entry `low` begins at or below the offset, entry `high` above it (or there is none).
         'search: while offset > place.base_offset && high - low > SCAN_MAX {
-            let middle = low + (high - low) / 2;
+            steps += 1;
+            let middle = match steps <= INTERPOLATIONS {
+                true => interpolate(low..high, offsets.clone(), offset),
+                false => low + (high - low) / 2,
+            };
             // Damaged entries must not hide the others. If the offset is in one, the read that follows fails.
             let mut probe = middle;
             let entry = loop {
@@ -246,29 +278,24 @@ impl ColdReader {
                     }
                 }
             };
-            let base = entry.first().and_then(|bytes| EntryHeader::decode(bytes).ok()).map(|header| header.base_offset);
-            match base {
-                Some(base) if base <= offset => low = probe,
-                Some(_) => high = middle,
+            match entry.first().and_then(|bytes| EntryHeader::decode(bytes).ok()) {
+                Some(header) if header.base_offset > offset => (high, offsets.end) = (middle, header.base_offset),
+                Some(header) if header.end_offset() >= offset => (low, high) = (probe, probe),
+                Some(header) => (low, offsets.start) = (probe, header.base_offset),
                 None => return Err(ErrorInfo::new(ErrorCode::Internal, "an entry came back empty")),
             }
         }
-        Ok(Cursor { place, next: low, offset, ahead: None, is_scattered: false })
+        Ok(Cursor { place, next: low, offset, ahead: ReadAhead::default(), is_scattered: false })
     }
 
     async fn fetch(&self, cursor: &mut Cursor) -> Result<Vec<Bytes>, ReadError> {
         self.path.metrics.bookie_reads.inc();
-        let read = match cursor.ahead.take() {
-            Some(mut ahead) => match (&mut ahead.task).await {
-                Ok(read) => read,
-                Err(_) => Err(ReadFailure::Failed {
-                    segment: cursor.place.stored,
-                    reason: "the read was cancelled".to_owned(),
-                }),
-            },
+        let read = match cursor.ahead.take(cursor.next).await {
+            Some(read) => read,
             None => {
-                let copies = self.copies(cursor);
-                self.path.storage.bookies.read(&copies, self.range(cursor)).await
+                let range =
+                    ReadRange { to: cursor.ahead.start().unwrap_or(cursor.place.entries), ..self.range(cursor) };
+                self.path.storage.bookies.read(&self.copies(cursor), range).await
             }
         };
         match read {
@@ -278,16 +305,29 @@ impl ColdReader {
         }
     }
 
-    /// Starts the next read of the same segment, so that it is there when the client has taken what we have.
-    fn read_ahead(&self, cursor: &mut Cursor) {
-        if cursor.next < cursor.place.entries {
-            let (bookies, copies, range) = (self.path.storage.bookies.clone(), self.copies(cursor), self.range(cursor));
-            let Some(_reserved) = self.path.storage.read_ahead.reserve_speculative(range.bytes_max as usize) else {
-                return;
-            };
-            let task = AbortOnDropHandle::new(tokio::spawn(async move { bookies.read(&copies, range).await }));
-            cursor.ahead = Some(Ahead { task, _reserved });
-        }
+    /// Starts the next reads of the segment. The last one returned `count` entries with `bytes` together.
+    fn read_ahead(&self, cursor: &mut Cursor, count: usize, bytes: usize) {
+        let (replicas, rest) = (self.copies(cursor), self.range(cursor));
+        let step = (!cursor.is_scattered).then(|| (count * self.read_bytes / bytes.max(1)) as u64);
+        cursor.ahead.fill(&self.path.storage, &replicas, rest, step, self.estimate(self.read_bytes));
+    }
+
+    /// A read returns at least one entry, however large.
+    fn estimate(&self, bytes: usize) -> usize {
+        let largest = match &self.source {
+            ReadSource::Leader(handle) => Some(handle.rules().bytes_max),
+            ReadSource::ClosedSegments(_) => self
+                .path
+                .cluster
+                .view
+                .read(|state| Some(state.effective(state.topic(self.source.topic())?).max_message_bytes)),
+        };
+        bytes.max(largest.unwrap_or(0) as usize)
+    }
+
+    /// Waits for the memory of a read of `bytes`.
+    async fn reserve(&self, budget: &Budget, bytes: usize) -> Option<Reservation> {
+        if self.is_charged { Some(budget.acquire(self.estimate(bytes)).await) } else { None }
     }
 
     fn copies(&self, cursor: &Cursor) -> Vec<Member> {
@@ -295,10 +335,25 @@ impl ColdReader {
     }
 
     fn range(&self, cursor: &Cursor) -> ReadRange {
-        let bytes_max = self.path.config.read.ahead_bytes.as_usize().min(self.bookie_bytes_max);
-        let bytes_max = u32::try_from(bytes_max).unwrap_or(u32::MAX).min(READ_BYTES_MAX);
+        let bytes_max = self.read_bytes as u32;
         ReadRange { segment: cursor.place.stored, from: cursor.next, to: cursor.place.entries, bytes_max }
     }
+}
+
+/// Replaces the estimate with the `bytes` that were read, and keeps them reserved while one of the entries is in memory.
+fn charged(mut entries: Vec<CachedEntry>, reserved: Option<Reservation>, bytes: usize) -> Chunk {
+    if let Some(mut reserved) = reserved {
+        reserved.resize(bytes + entries.len() * ENTRY_OVERHEAD);
+        reserved.attach(entries.iter_mut().map(|entry| &mut entry.batches));
+    }
+    Chunk::Entries(entries)
+}
+
+/// The entry after the first of `entries` that holds `offset` if all hold equally many of `offsets`.
+fn interpolate(entries: Range<EntryId>, offsets: Range<Offset>, offset: Offset) -> EntryId {
+    let part = offset.abs_diff(offsets.start) as f64 / offsets.end.abs_diff(offsets.start).max(1) as f64;
+    let count = entries.end - entries.start;
+    entries.start + ((count as f64 * part) as u64).clamp(1, count - 1)
 }
 
 /// Replicas in an order that differs by partition, so that readers spread over bookies. Scattered entries are read

@@ -2,6 +2,7 @@
 //! partition this gateway can read.
 
 mod aborted;
+mod ahead;
 mod before_loss;
 mod bucket;
 mod check;

@@ -19,12 +19,19 @@ pub struct PartitionReader {
     /// None: `read.ahead-bytes`.
     bookie_bytes_max: Option<usize>,
     committed: bool,
+    is_charged: bool,
 }
 
 impl PartitionReader {
     /// With `read_committed`, aborted batches of a mirror read as gaps. For local transactions see [`super::aborted_in`].
     pub fn set_committed(&mut self, committed: bool) {
         self.committed = committed;
+    }
+
+    /// Makes reads wait for [`Memory`](crate::storage::memory::Memory), which their entries then hold. The caller must drop those
+    /// if it stalls while memory is short.
+    pub fn charge_memory(&mut self) {
+        self.is_charged = true;
     }
 
     /// Where the last read looked.
@@ -55,11 +62,12 @@ impl PartitionReader {
         if source.is_leader()
             && let Some(entries) = path.storage.tail.read(source.partition(), span.start, span.end, bytes_max)
         {
-            self.origin = Origin::Tail;
+            (self.origin, self.cold) = (Origin::Tail, None);
             return Ok(self.visible(entries));
         }
         let cold = self.cold.get_or_insert_with(|| Box::new(ColdReader::new(path.clone(), source.clone())));
         cold.bookie_bytes_max = self.bookie_bytes_max.unwrap_or(usize::MAX);
+        cold.is_charged = self.is_charged;
         let chunk = cold.read(span.start).await;
         self.origin = cold.origin();
         match chunk {

@@ -31,6 +31,7 @@ pub struct ClosedSegments {
 }
 
 /// Follows the bounds of a source.
+#[derive(Clone)]
 pub enum BoundsWatch {
     Leader(watch::Receiver<News>),
     Fixed(News),

@@ -1,6 +1,7 @@
 //! Where records are: the tail cache, bookies and the bucket. The write path, the read path and tiering share these.
 
 pub mod bucket;
+pub mod memory;
 pub mod pace;
 pub mod partition;
 pub mod sizes;
@@ -16,6 +17,7 @@ use esker_types::{EntryId, SegmentId};
 use parking_lot::Mutex;
 
 use self::bucket::Bucket;
+use self::memory::Memory;
 use self::pace::Pace;
 use self::partition::Handles;
 use self::tail::TailCache;
@@ -31,6 +33,7 @@ pub struct Storage {
     pub bucket: Option<Bucket>,
     /// `objects.cache.scan.read-ahead-total`: for all reads from bookies and the bucket that are ahead of their consumer.
     pub read_ahead: Budget,
+    pub memory: Memory,
     pub replay_threads: Arc<Bulk>,
     /// These outlive the offload task, so that uploads which it abandons at shutdown are still aborted.
     pub offload_threads: Arc<Bulk>,

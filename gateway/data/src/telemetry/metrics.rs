@@ -25,6 +25,7 @@ pub struct Metrics {
     pub offline_partitions: Gauge,
     pub connections: Gauge,
     pub connections_refused: Counter,
+    pub memory_rejected_batches: Counter,
     pub streams: Gauge,
     pub bad_frames: Counter,
     pub kafka_connections: Gauge,
@@ -98,6 +99,7 @@ impl Metrics {
             partitions "partitions" "Partitions that this gateway leads";
             connections "quic_connections" "Open connections of native clients";
             connections_refused "quic_connections_refused" "Native connections rejected at the connection limit, or for a late handshake";
+            memory_rejected_batches "memory_rejected_batches" "Native batches that their producers must send again because the gateway was short of memory";
             streams "quic_streams" "Open streams of native clients";
             bad_frames "bad_frames" "Native streams closed for a protocol violation";
             kafka_connections "kafka_connections" "Open connections of Kafka clients";
@@ -186,6 +188,7 @@ impl Metrics {
             offline_partitions: Gauge::default(),
             connections: Gauge::default(),
             connections_refused: Counter::default(),
+            memory_rejected_batches: Counter::default(),
             streams: Gauge::default(),
             bad_frames: Counter::default(),
             kafka_connections: Gauge::default(),

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use esker_gateway_core::partition::Phase;
 use esker_gateway_data::gateway::Gateway;
+use esker_gateway_data::storage::partition::Handle;
 use esker_metadata_client::LOOK_EVERY;
+use esker_metadata_core::PartitionRecord;
 use esker_metadata_core::bucket::ahead_message;
 use esker_metadata_core::conditions::{self, Cause, Code, Finding, Late, Stalls};
 use esker_net::BoxFuture;
@@ -44,8 +46,9 @@ pub fn watch(gateway: Arc<Gateway>, cancel: CancellationToken) -> BoxFuture<'sta
     Box::pin(async move {
         let (mut late, mut stalls) = (Late::default(), Stalls::default());
         loop {
-            let mut found = look(&gateway, &mut late);
-            found.extend(offline(&gateway, &mut stalls));
+            let busy = gateway.storage.handles.busy();
+            let mut found = look(&gateway, &busy, &mut late);
+            found.extend(offline(&gateway, &busy, &mut stalls));
             found.extend(super::mirrors::findings(&gateway));
             gateway.telemetry.board.look("gateway", found);
             if cancel.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_none() {
@@ -68,12 +71,17 @@ pub fn watch_damage(gateway: Arc<Gateway>, cancel: CancellationToken) -> BoxFutu
     })
 }
 
-/// Starts from the partitions that metadata assigns to this gateway, so that it also finds one that no shard has loaded.
-fn offline(gateway: &Gateway, stalls: &mut Stalls) -> Vec<Finding> {
+/// Also finds a partition that metadata assigns to this gateway and that no shard has loaded.
+fn offline(gateway: &Gateway, busy: &[Arc<Handle>], stalls: &mut Stalls) -> Vec<Finding> {
     let (now, session, view) = (gateway.clock.now(), gateway.cluster.session(), &gateway.cluster.view);
+    let is_ours = |p: &&Arc<PartitionRecord>| p.owner.as_ref().is_some_and(|owner| Some(owner.session) == session);
     let assigned: Vec<_> = view.read(|state| {
-        let ours = state.partitions().filter(|p| p.owner.as_ref().is_some_and(|owner| Some(owner.session) == session));
-        ours.map(|partition| partition.id).collect()
+        let mut ids: Vec<_> =
+            busy.iter().filter_map(|handle| state.partition(handle.id)).filter(is_ours).map(|p| p.id).collect();
+        ids.sort_unstable();
+        let led = session.map_or(0, |session| state.led_by(session));
+        let are_all_loaded = ids.len() == busy.len() && led == gateway.storage.handles.count();
+        if are_all_loaded { ids } else { state.partitions().filter(is_ours).map(|p| p.id).collect() }
     });
     let waiting = assigned.into_iter().filter_map(|id| {
         let Some(handle) = gateway.storage.handles.get(id) else { return Some((id, Cause::NotLoaded, 0)) };
@@ -91,10 +99,10 @@ fn offline(gateway: &Gateway, stalls: &mut Stalls) -> Vec<Finding> {
     view.read(|state| conditions::offline(state, Some(&gateway.config.node_name), &stalled))
 }
 
-fn look(gateway: &Gateway, late: &mut Late) -> Vec<Finding> {
+fn look(gateway: &Gateway, busy: &[Arc<Handle>], late: &mut Late) -> Vec<Finding> {
     let (name, metrics) = (gateway.config.node_name.as_str(), &gateway.telemetry.metrics);
     let mut found = Vec::new();
-    let waits = gateway.storage.handles.all().into_iter().filter_map(|handle| handle.waits(gateway.clock.now()));
+    let waits = busy.iter().filter_map(|handle| handle.waits(gateway.clock.now()));
     let stuck: Vec<Duration> = waits.filter(|wait| *wait >= BATCH_WAITS).collect();
     if let Some(longest) = stuck.iter().max() {
         let (count, longest) = (stuck.len(), Spoken(*longest));

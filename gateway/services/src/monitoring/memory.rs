@@ -33,18 +33,29 @@ pub fn register(gateway: &Arc<Gateway>, registry: &mut Registry) {
 }
 
 /// Bytes by part. Metadata and partitions grow with what is live, never with the age of a log; the others have a budget.
-fn parts(gateway: &Gateway) -> [(&'static str, usize); 7] {
+fn parts(gateway: &Gateway) -> [(&'static str, usize); 14] {
     let metadata = gateway.cluster.view.read(esker_metadata_core::State::accounted_bytes);
     let partitions = gateway.storage.handles.all().iter().map(|handle| handle.state_bytes()).sum();
     let appends =
         gateway.config.append.total_inflight.as_usize().saturating_sub(gateway.admission.room.available_permits());
     let (blocks, index) = gateway.storage.bucket.as_ref().map_or((0, 0), |bucket| bucket.memory());
+    let (memory, metrics) = (&gateway.storage.memory, &gateway.telemetry.metrics);
+    let bytes = |gauge: &Gauge| usize::try_from(gauge.get()).unwrap_or(0);
+    // Loads that wait for memory have a reservation, but hold nothing.
+    let (ahead, reading) = (&gateway.storage.read_ahead, memory.bookie_reads.used() + memory.bucket_reads.used());
     [
         ("metadata", usize::try_from(metadata).unwrap_or(usize::MAX)),
         ("partitions", partitions),
         ("appends", appends),
         ("tail-cache", gateway.storage.tail.used()),
-        ("read-ahead", gateway.storage.read_ahead.used()),
+        ("read-ahead", ahead.used().min(ahead.limit().saturating_add(reading))),
+        ("bookie-reads", memory.bookie_reads.used()),
+        ("bucket-reads", memory.bucket_reads.used()),
+        ("first-batches", memory.first_batches.used()),
+        ("kafka-requests", bytes(&metrics.kafka_inflight_bytes)),
+        ("kafka-decoded", bytes(&metrics.kafka_decoded_bytes)),
+        ("kafka-responses", bytes(&metrics.kafka_fetch_bytes)),
+        ("fetch-sessions", bytes(&metrics.kafka_fetch_session_bytes)),
         ("block-cache", blocks),
         ("page-cache", index),
     ]
@@ -58,7 +69,8 @@ impl Collector for Memory {
             family.get_or_create(&Part { part }).set(i64::try_from(bytes).unwrap_or(i64::MAX));
         }
         let help = "Memory in use, by component: metadata, partitions, appends (batches in flight), tail-cache, \
-             read-ahead, block-cache, page-cache (manifest pages and footers)";
+             read-ahead, bookie-reads, bucket-reads, first-batches, kafka-requests, kafka-decoded, kafka-responses, \
+             fetch-sessions, block-cache, page-cache (manifest pages and footers). A record can count in several";
         let metric = encoder.encode_descriptor("accounted_bytes", help, None, family.metric_type())?;
         family.encode(metric)
     }

@@ -12,10 +12,9 @@ const SILENT_AFTER: Duration = Duration::from_secs(30);
 pub fn findings(gateway: &Gateway) -> Vec<Finding> {
     let (now, node) = (gateway.clock.now(), &gateway.config.node_name);
     let (mut silent, mut stopped, mut promoting) = (Vec::new(), Vec::new(), Vec::new());
-    let handles = gateway.storage.handles.all();
     gateway.cluster.view.read(|state| {
-        for handle in &handles {
-            let Some(record) = state.partition(handle.id) else { continue };
+        for record in state.mirrored_partitions() {
+            let Some(handle) = gateway.storage.handles.get(record.id) else { continue };
             let Some(mirror) = record.mirror_state().filter(|mirror| mirror.accepts_mirror()) else { continue };
             let Some(topic) = state.live_topic(record.topic) else { continue };
             let name = || format!("{}/{}", topic.name, record.index);

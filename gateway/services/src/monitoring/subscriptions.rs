@@ -28,6 +28,9 @@ use super::holds;
 use crate::queues::{Pending, Queues, Status};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// With thousands of subscriptions the interval grows, by this much for each of their partitions.
+const LOOK_EACH: Duration = Duration::from_millis(2);
+const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// The age limit of a native subscription that `groups.lag-max` does not cover.
 const AGE_MAX: Duration = Duration::from_secs(3_600);
 /// Subscriptions with metrics, and with a condition: those with the oldest records.
@@ -93,6 +96,7 @@ impl Monitor {
         Box::pin(async move {
             let (mut all, mut stalls) = (BTreeMap::new(), Stalls::default());
             while let Some(statuses) = cancel.run_until_cancelled(queues.local_status()).await {
+                let pause = LOOK_EACH.mul_f64(statuses.len() as f64).clamp(LOOK_INTERVAL, LOOK_INTERVAL_MAX);
                 let held =
                     statuses.iter().filter_map(|(topic, record, status)| holds::find(&gateway, topic, record, status));
                 let held: BTreeMap<_, _> = held.map(|finding| (finding.subject.clone(), finding)).collect();
@@ -121,7 +125,7 @@ impl Monitor {
                 gateway.telemetry.board.look("subscriptions", found);
                 *self.shown.lock() =
                     sorted.into_iter().take(SHOWN_MAX).map(|(name, totals)| (name.clone(), totals.clone())).collect();
-                cancel.run_until_cancelled(tokio::time::sleep(LOOK_INTERVAL)).await;
+                cancel.run_until_cancelled(tokio::time::sleep(pause)).await;
             }
         })
     }

@@ -28,8 +28,10 @@ const MAILBOX: usize = 1_024;
 const TURN: usize = 64;
 /// The retention floor is refreshed this long after a change of state.
 const FLOOR_AFTER_CHANGE: Duration = Duration::from_secs(1);
-/// Without changes too: a subscription stops holding it after a week without consumers.
+/// And this long after any other activity.
 const FLOOR_INTERVAL: Duration = Duration::from_secs(10);
+/// Without activity too: a subscription stops holding it after `retention.abandoned-after`.
+const FLOOR_IDLE: Duration = Duration::from_secs(600);
 
 /// Reaches one machine, never its successor.
 pub type Mailbox = mpsc::Sender<Message>;
@@ -100,7 +102,7 @@ impl Dispatcher {
     pub async fn run(mut self) -> String {
         let clock = self.shared.gateway.clock;
         let (mut data, mut log) = (self.hosted.data.follow(), self.hosted.log.follow());
-        let mut messages = Vec::with_capacity(TURN);
+        let mut messages = Vec::new();
         if !self.send_bounds(None) {
             return "the data partition is not ready".to_owned();
         }
@@ -131,8 +133,9 @@ impl Dispatcher {
                     Ok(None) => {}
                     Err(error) => return format!("a job failed: {error}"),
                 },
-                _ = data.changed() => if !self.send_bounds(None) {
-                    return "the data partition is not ready".to_owned();
+                _ = data.changed() => match self.send_bounds(None) {
+                    true => self.floor_due = self.floor_due.min(Instant::now() + FLOOR_INTERVAL),
+                    false => return "the data partition is not ready".to_owned(),
                 },
                 _ = self.inbox.recv_many(&mut messages, TURN) => self.on_messages(&mut messages),
                 () = tokio::time::sleep_until(wake) => {}
@@ -146,10 +149,12 @@ impl Dispatcher {
         if self.running.machine.deadline() <= now {
             let (wall, ages) = self.walls();
             self.running.machine.tick(now, wall, ages);
+            self.floor_due = self.floor_due.min(Instant::now() + FLOOR_INTERVAL);
         }
         if self.floor_due <= Instant::now() {
-            self.floor_due = Instant::now() + FLOOR_INTERVAL;
-            self.hosted.cursors.expire();
+            let longest = if self.hosted.cursors.expire() { FLOOR_IDLE } else { FLOOR_INTERVAL };
+            let idle = self.shared.gateway.config.retention.abandoned_after.0 / 100;
+            self.floor_due = Instant::now() + idle.clamp(FLOOR_INTERVAL, longest);
             self.request(Request::Floor, Some(Waiter::Floor));
         }
     }
@@ -242,6 +247,9 @@ impl Dispatcher {
     }
 
     fn request(&mut self, request: Request, waiter: Option<Waiter>) {
+        if !matches!(request, Request::Floor | Request::Describe { .. } | Request::Copy | Request::Log { .. }) {
+            self.floor_due = self.floor_due.min(Instant::now() + FLOOR_INTERVAL);
+        }
         self.ticket += 1;
         if let Some(waiter) = waiter {
             self.waiting.insert(self.ticket, waiter);

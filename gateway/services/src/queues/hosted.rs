@@ -87,7 +87,14 @@ impl Hosted {
         let (mut sent_before, mut warned) = (false, Instant::now());
         // Without its plan the state topic is deleted.
         while let Some(news) = self.until_ready().await.filter(|_| self.plan.has_changed().is_ok()) {
-            let error = match self.load(&shared.gateway, news, sent_before).await {
+            let permit = shared.loads.acquire().await;
+            if self.log.news() != news {
+                continue;
+            }
+            // Boxed, so that the tasks of loaded partitions stay small.
+            let loaded = Box::pin(self.load(&shared.gateway, news, sent_before)).await;
+            drop(permit);
+            let error = match loaded {
                 Ok(machine) => {
                     shared.metrics.loads.inc();
                     let (dispatcher, mailbox) = Dispatcher::new(shared.clone(), self.clone(), machine);

@@ -12,6 +12,7 @@ mod api;
 mod backup;
 mod consumer;
 mod dispatcher;
+mod follow;
 mod forward;
 mod hosted;
 mod leader;
@@ -28,11 +29,10 @@ use std::time::Duration;
 
 use esker_cache::Budget;
 use esker_metadata_core::{State, TopicRecord};
-use esker_net::BoxFuture;
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, PartitionId, TopicId};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -47,11 +47,8 @@ use esker_gateway_data::gateway::Gateway;
 
 use self::plan::Plan;
 
-/// Records that the machines of one gateway hold ahead of their consumers.
-const READ_AHEAD_BYTES: usize = 256 << 20;
-/// Metadata changes come in bursts, and a partition's handle appears shortly after its assignment.
-const CHANGE_PAUSE: Duration = Duration::from_millis(25);
-const IDLE_CHECK: Duration = Duration::from_secs(1);
+/// Bounds the memory of a gateway that takes over thousands of partitions.
+const LOADS_MAX: usize = 256;
 /// How often a request checks whether its partition has loaded.
 const LOAD_CHECK: Duration = Duration::from_millis(5);
 
@@ -68,6 +65,8 @@ struct Shared {
     local: Mutex<Local>,
     /// Numbers the attachments of consumers, from 1.
     sessions: AtomicU64,
+    /// One permit for each machine that reads its log.
+    loads: Semaphore,
     tasks: TaskTracker,
     cancel: CancellationToken,
 }
@@ -82,39 +81,20 @@ struct Local {
 
 impl Queues {
     pub fn new(gateway: Arc<Gateway>, metrics: QueueMetrics, tasks: TaskTracker, cancel: CancellationToken) -> Self {
-        let (read_ahead, sessions) = (Budget::new(READ_AHEAD_BYTES), AtomicU64::new(1));
+        let (read_ahead, sessions) =
+            (Budget::new(gateway.config.read.subscriptions_total.as_usize()), AtomicU64::new(1));
         Self {
-            shared: Arc::new(Shared { gateway, metrics, read_ahead, local: Mutex::default(), sessions, tasks, cancel }),
+            shared: Arc::new(Shared {
+                gateway,
+                metrics,
+                read_ahead,
+                local: Mutex::default(),
+                sessions,
+                loads: Semaphore::new(LOADS_MAX),
+                tasks,
+                cancel,
+            }),
         }
-    }
-
-    /// Runs a machine for each local partition that has subscriptions or timers, until cancelled.
-    pub fn run(self) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let view = &self.shared.gateway.cluster.view;
-            let following = async {
-                loop {
-                    let revision = view.revision();
-                    self.host_all();
-                    self.shared.metrics.read_ahead_bytes.set(self.shared.read_ahead.used() as i64);
-                    let _ = tokio::time::timeout(IDLE_CHECK, view.changed(revision)).await;
-                    tokio::time::sleep(CHANGE_PAUSE).await;
-                }
-            };
-            self.shared.cancel.run_until_cancelled(following).await;
-        })
-    }
-
-    fn host_all(&self) {
-        let mut local = self.shared.local.lock();
-        local.partitions.retain(|_, hosted| !hosted.is_gone());
-        self.shared.gateway.cluster.view.read(|state| {
-            local.plans.retain(|id, plan| state.topic(*id).is_some() && plan.receiver_count() > 0);
-            for topic in state.state_topics() {
-                local.refresh(state, topic);
-                (0..topic.partitions.len()).for_each(|index| _ = self.host(&mut local, state, topic, index));
-            }
-        });
     }
 
     /// Starts the machine of a partition unless it runs. None: this gateway does not lead both the data and the state partition.
@@ -138,7 +118,8 @@ impl Queues {
         local.partitions.insert(hosted.data.id, hosted.clone());
         let (shared, running) = (self.shared.clone(), hosted.clone());
         self.shared.tasks.spawn(async move {
-            shared.cancel.run_until_cancelled(running.run(&shared)).await;
+            shared.cancel.run_until_cancelled(running.clone().run(&shared)).await;
+            shared.local.lock().remove(&running);
         });
         Some(hosted)
     }
@@ -178,6 +159,18 @@ impl Queues {
 }
 
 impl Local {
+    /// After its machine has ended. A successor stays.
+    fn remove(&mut self, ended: &Arc<Hosted>) {
+        if self.partitions.get(&ended.data.id).is_some_and(|hosted| Arc::ptr_eq(hosted, ended)) {
+            self.partitions.remove(&ended.data.id);
+        }
+        if self.plans.get(&ended.log.topic).is_some_and(|plan| plan.receiver_count() == 1)
+            && ended.plan.has_changed().is_ok()
+        {
+            self.plans.remove(&ended.log.topic);
+        }
+    }
+
     fn refresh(&self, state: &State, topic: &Arc<TopicRecord>) {
         let Some(sender) = self.plans.get(&topic.id) else { return };
         let is_current = sender.borrow().is_current(state, topic);

@@ -50,8 +50,11 @@ struct Cursor {
 }
 
 impl Cursors {
-    pub fn expire(&self) {
-        self.0.lock().retain(|parked| parked.since.elapsed() < CURSOR_IDLE);
+    /// Returns whether none is left.
+    pub fn expire(&self) -> bool {
+        let mut all = self.0.lock();
+        all.retain(|parked| parked.since.elapsed() < CURSOR_IDLE);
+        all.is_empty()
     }
 
     pub fn clear(&self) {
@@ -169,6 +172,8 @@ impl Cursor {
         self.entries.drain(..passed);
         self.offset = at;
         if self.entries.is_empty() {
+            // A delivery keeps the whole response of the bookie in memory.
+            self.reader.limit_bookie_reads(bytes.max(SHORT_READ_BYTES).saturating_mul(2));
             match self.reader.read(&gateway.read, &ReadSource::leader(handle), at..end, bytes).await? {
                 Chunk::Entries(entries) if entries.last().is_some_and(|last| last.end_offset > at) => {
                     self.entries = entries.into_iter().filter(|entry| entry.end_offset > at).collect();

@@ -173,7 +173,7 @@ pub(super) fn group_settings(session: &Session, name: &str) -> Result<Vec<Shown>
     // The defaults of a native subscription differ.
     let kind =
         session.gateway().cluster.view.read(|state| {
-            state.state_topics().find_map(|topic| Some(topic.follows.as_ref()?.subscription(name)?.kind))
+            state.subscribed_topics(name).find_map(|topic| Some(state.subscription(topic.id, name)?.kind))
         });
     let queues = own.queue_settings(kind.unwrap_or(SubscriptionKind::Share));
     let queues = queues.map(|setting| shown(setting.name, setting.own.map(str::to_owned), setting.default.to_owned()));

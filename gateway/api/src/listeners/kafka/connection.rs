@@ -303,7 +303,13 @@ async fn answer_requests<W: AsyncWrite + Unpin>(
             break;
         }
         downgrade(&mut response, version);
-        if !outbox.push(response.encode(version, correlation_id), is_produce).await {
+        let (is_fetch, parts) = (matches!(response, Response::Fetch(_)), response.encode(version, correlation_id));
+        drop(response);
+        let is_sent = match is_fetch {
+            true => outbox.push_records(parts, fetcher.held.blocks_others(&session.gateway().storage.memory)).await,
+            false => outbox.push(parts, is_produce).await,
+        };
+        if !is_sent {
             return;
         }
         drop(room);

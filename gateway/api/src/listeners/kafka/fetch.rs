@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use super::brokers::{self, Broker, broker_id};
 use super::connection::{Counted, deadline};
+use super::fetch_memory::{Excess, Held, take_room};
 use super::fetch_session::FetchSessions;
 use super::fetch_size::FetchSize;
 use super::fetch_turns::{Backlog, Outcome, Position, TURN_BYTES, Turn, Turns};
@@ -32,8 +33,6 @@ use super::{errors, near, offsets_topic, partitions};
 
 /// The isolation level of readers who see transactions whole or not at all.
 const COMMITTED: i8 = 1;
-/// Least share of the room for fetches that is asked for; without even that, an answer holds one batch.
-const SHARE_MIN: usize = 64 << 10;
 /// The smallest part of a response's target size that a partition gets.
 const PORTION_MIN: usize = 32 << 10;
 
@@ -50,14 +49,16 @@ pub struct Fetcher {
     turns: Turns,
     /// The number of partitions that had more records in memory than the last response held.
     backlogged: usize,
+    /// Of the last response.
+    pub held: Held,
 }
 
 impl Fetcher {
     pub fn new(session: &Session, round_trip: Option<Duration>) -> Self {
         let replays = Replays::new(session.door.scheduler.clone(), session.number);
         let size = FetchSize::new(round_trip);
-        let (sent, sessions, turns) = Default::default();
-        Self { replays, sent, sessions, size, turns, backlogged: 0 }
+        let (sent, sessions, turns, held) = Default::default();
+        Self { replays, sent, sessions, size, turns, backlogged: 0, held }
     }
 
     /// The bytes for each partition. A consumer that catches up gets a little of every partition in responses of moderate size,
@@ -171,9 +172,12 @@ async fn gather(
     let committed = request.isolation_level == COMMITTED && Transactions::are_served(session.gateway());
     let rack = request.rack_id.as_str();
     let mut rights = session.gateway().security.rights.subscribe();
-    let (topics, mut asked) = resolve(session, (rack, committed), std::mem::take(&mut request.topics)).await;
+    let (mut topics, mut asked, mut added) = (Vec::new(), Vec::new(), std::mem::take(&mut request.topics));
+    let (memory, mut excess) = (&session.gateway().storage.memory, Excess::default());
+    let has_idle = fetcher.sessions.has_idle(request);
     loop {
-        let quota = session.fetch_bytes_max(client);
+        resolve(session, (rack, committed), std::mem::take(&mut added), (&mut topics, &mut asked)).await;
+        let quota = session.fetch_bytes_max(client).filter(|_| !excess.has_timed_out);
         let wanted = wanted(&asked, bytes_max.min(quota.unwrap_or(0)), committed);
         let mut room = take_room(session, wanted);
         let left = room.as_ref().map_or(0, Counted::bytes);
@@ -198,7 +202,26 @@ async fn gather(
         let has_more = budget.loading || budget.backlogged > 0 || postponed;
         let enough = (budget.taken >= bytes_min && !awaits_load) || (budget.taken > 0 && has_more);
         let until = if awaits_load { loads_until } else { until };
-        if enough || urgent || budget.throttled || Instant::now() >= until || asked.is_empty() {
+        if enough || urgent || budget.throttled || Instant::now() >= until || (asked.is_empty() && !has_idle) {
+            if !excess.covers(memory, budget.taken.saturating_sub(left)) {
+                drop((taken, room));
+                excess.wait(memory, budget.taken, until).await;
+                judge_again(session, &topics, &mut asked);
+                continue;
+            }
+            if let Some(reserved) = excess.reserved {
+                reserved.attach(taken.iter_mut().flat_map(|taken| &mut taken.records.0));
+            }
+            fetcher.held.set(taken.iter().filter(|taken| taken.len > 0).map(|taken| taken.tier));
+            for (asked, taken) in
+                asked.iter().zip(&taken).filter(|(_, taken)| taken.error.is_none() && taken.elsewhere.is_none())
+            {
+                if let (Ok(following), Some(news)) = (&asked.state, taken.news)
+                    && asked.request.fetch_offset == news.high_watermark
+                {
+                    fetcher.sessions.set_idle(request, &topics[asked.topic], asked.request.partition, &following.news);
+                }
+            }
             if let Some(room) = &mut room {
                 room.shrink(budget.taken);
             }
@@ -213,12 +236,14 @@ async fn gather(
             count(session, (client, rack), &asked, &taken);
             return (respond(session, topics, asked, taken, committed), room.filter(|_| budget.taken > 0));
         }
-        drop((taken, room));
+        // Records that were dropped during the wait for their memory are being loaded again.
+        drop((taken, room, excess.reserved.take_if(|_| !awaits_load)));
         fetcher.replays.schedule(bytes_max);
-        // Cancel-safe: all three only wait.
+        // Cancel-safe: a branch has an effect only if it completes.
         tokio::select! {
             biased;
             _ = rights.changed() => judge_again(session, &topics, &mut asked),
+            woken = fetcher.sessions.woken(), if has_idle => added = woken,
             () = wait(&mut asked, until) => {}
             () = fetcher.replays.loaded() => {}
         }
@@ -250,13 +275,13 @@ fn count(session: &Session, (client, rack): (&str, &str), asked: &[Asked], taken
     }
 }
 
-/// Topics as named in the request, with all partitions in one list.
+/// Adds topics as named in the request, and their partitions.
 async fn resolve(
     session: &Session,
     (rack, committed): (&str, bool),
     requested: Vec<fetch::RequestTopic>,
-) -> (Vec<(String, Uuid)>, Vec<Asked>) {
-    let (mut topics, mut asked) = (Vec::with_capacity(requested.len()), Vec::new());
+    (topics, asked): (&mut Vec<(String, Uuid)>, &mut Vec<Asked>),
+) {
     for requested in requested {
         let named = partitions::named(session, &requested.topic, requested.topic_id);
         for request in requested.partitions {
@@ -272,7 +297,6 @@ async fn resolve(
         }
         topics.push((requested.topic, requested.topic_id));
     }
-    (topics, asked)
 }
 
 /// Who waits may have lost the right meanwhile.
@@ -331,25 +355,6 @@ fn wanted_live(asked: &[Asked], replays: &Replays) -> usize {
     let limits =
         asked.iter().filter(is_live).map(|asked| usize::try_from(asked.request.partition_max_bytes).unwrap_or(0));
     limits.fold(0, usize::saturating_add)
-}
-
-/// Room for record bytes, less than wanted when it is short. Never waited for: whoever holds it may be slow to read.
-pub(super) fn take_room(session: &Session, (any, wanted): (bool, usize)) -> Option<Counted> {
-    if !any {
-        return None;
-    }
-    let room = &session.door.fetches;
-    let mut share = wanted;
-    loop {
-        let permits = u32::try_from(share).unwrap_or(u32::MAX);
-        if let Ok(permit) = room.clone().try_acquire_many_owned(permits) {
-            return Some(Counted::new(permit, session.gateway().telemetry.metrics.kafka_fetch_bytes.clone()));
-        }
-        if share <= SHARE_MIN {
-            return None;
-        }
-        share /= 2;
-    }
 }
 
 /// Where reading ends for now.

@@ -8,9 +8,11 @@ use esker_kafka::RequestHeader;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::Instant;
 
-/// Room made for a request before any of its bytes have come; more is made as they come.
+/// Room made for a request before any of its bytes have come; the rest is allocated once that is full.
 const READ_AHEAD: usize = 1 << 20;
 const READ_CHUNK: usize = 16 << 10;
+/// The connection does not keep the allocation of a larger request.
+const KEPT_MAX: usize = 64 << 10;
 
 /// Why no further request comes.
 #[derive(Debug, thiserror::Error)]
@@ -79,8 +81,8 @@ impl<S: AsyncRead + Unpin> FrameReader<S> {
         let until = Instant::now() + patience.rest;
         while self.buffer.len() < 4 + len {
             let missing = 4 + len - self.buffer.len();
-            // Never more than has come already and a first part: a lie about the length costs the liar bytes.
-            let room = missing.min(READ_AHEAD.max(self.buffer.len()));
+            // Growing in steps would copy a large request several times, and allocate twice its size.
+            let room = if self.buffer.len() < READ_AHEAD / 2 { missing.min(READ_AHEAD) } else { missing };
             match tokio::time::timeout_at(until, self.fill(room)).await {
                 Err(_) => return Err(FrameError::Deadline(patience.rest)),
                 Ok(Err(error)) => return Err(error.into()),
@@ -89,7 +91,11 @@ impl<S: AsyncRead + Unpin> FrameReader<S> {
             }
         }
         self.buffer.advance(4);
-        Ok(self.buffer.split_to(len).freeze())
+        let request = self.buffer.split_to(len).freeze();
+        if len > KEPT_MAX {
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
+        Ok(request)
     }
 
     async fn fill(&mut self, room: usize) -> Result<usize, std::io::Error> {

@@ -20,6 +20,7 @@ mod downgrade;
 mod epochs;
 mod errors;
 mod fetch;
+mod fetch_memory;
 mod fetch_session;
 mod fetch_size;
 mod fetch_turns;

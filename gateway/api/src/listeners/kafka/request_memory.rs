@@ -85,9 +85,9 @@ pub fn working_bytes(request: &Request) -> usize {
 }
 
 /// The same for topics, each with its number of partitions.
-pub fn sum<'a>(topics: impl Iterator<Item = (&'a String, usize)>) -> usize {
+pub fn sum(topics: impl Iterator<Item = (impl AsRef<str>, usize)>) -> usize {
     topics
-        .map(|(name, partitions)| (quoted(name) + PARTITION).saturating_mul(partitions))
+        .map(|(name, partitions)| (quoted(name.as_ref()) + PARTITION).saturating_mul(partitions))
         .fold(0, usize::saturating_add)
 }
 

@@ -7,8 +7,11 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::time::Instant;
 
 const HELD_MAX: usize = 16 << 10;
+/// How long a consumer may read nothing while others wait for memory.
+const STALL_MAX: Duration = Duration::from_secs(2);
 
 /// Buffers that lie one behind the other.
 #[derive(Debug)]
@@ -54,10 +57,25 @@ impl Buf for Parts {
 
 /// Writes all of it. False: the connection broke, or the client took nothing for `patience`.
 pub async fn send<W: AsyncWrite + Unpin>(stream: &mut W, parts: Vec<Bytes>, patience: Duration) -> bool {
-    let mut parts = Parts::new(parts);
+    send_records(stream, parts, patience, || false).await
+}
+
+/// Like [`send`]. While other consumers wait for the memory of `parts`, the client must not stall, and has `patience` for all.
+async fn send_records<W: AsyncWrite + Unpin>(
+    stream: &mut W,
+    parts: Vec<Bytes>,
+    patience: Duration,
+    is_memory_short: impl Fn() -> bool,
+) -> bool {
+    let (mut parts, began) = (Parts::new(parts), Instant::now());
+    let mut progress = began;
     while parts.has_remaining() {
-        match tokio::time::timeout(patience, stream.write_buf(&mut parts)).await {
-            Ok(Ok(written)) if written > 0 => {}
+        if began.elapsed() >= patience && is_memory_short() {
+            return false;
+        }
+        match tokio::time::timeout(patience.min(STALL_MAX), stream.write_buf(&mut parts)).await {
+            Ok(Ok(written)) if written > 0 => progress = Instant::now(),
+            Err(_) if progress.elapsed() < patience && !is_memory_short() => {}
             _ => return false,
         }
     }
@@ -83,6 +101,11 @@ impl<W: AsyncWrite + Unpin> Outbox<W> {
         self.held_bytes += parts.iter().map(Bytes::len).sum::<usize>();
         self.held.extend(parts);
         (may_wait && self.held_bytes < HELD_MAX) || self.flush().await
+    }
+
+    /// Sends a fetch response. False: as for [`send_records`].
+    pub async fn push_records(&mut self, parts: Vec<Bytes>, is_memory_short: impl Fn() -> bool) -> bool {
+        self.flush().await && send_records(&mut self.stream, parts, self.patience, is_memory_short).await
     }
 
     /// False: as for [`send`].

@@ -31,6 +31,9 @@ use crate::admin::Caller;
 pub const CLIENT_LIMITS: FrameLimits =
     FrameLimits { control_max: 256 << 10, frame_max: BATCH_BYTES_MAX as u32 + (256 << 10) };
 
+/// The send window of every connection under memory pressure.
+const SEND_WINDOW_MIN: u64 = 128 << 10;
+
 /// The QUIC door.
 pub struct Door {
     pub gateway: Arc<Gateway>,
@@ -170,11 +173,18 @@ async fn serve(door: &Door, connection: &quinn::Connection, lane: Lane) {
     let mut expired = std::pin::pin!(expired(&mut until));
     // Dropping the set aborts the streams: none outlives its connection.
     let (mut streams, mut room) = (JoinSet::new(), gateway.config.quic.streams_at_first());
+    let mut pressure = gateway.storage.memory.pressure.subscribe();
+    pressure.mark_changed();
     loop {
-        // Cancel-safe: both are.
+        // Cancel-safe: all are.
         let accepted = tokio::select! {
             accepted = connection.accept_bi() => accepted,
             Some(_) = streams.join_next(), if !streams.is_empty() => continue,
+            Ok(()) = pressure.changed() => {
+                let most = if *pressure.borrow() { SEND_WINDOW_MIN } else { u64::MAX };
+                connection.set_send_window(gateway.config.quic.send_window.0.min(most));
+                continue;
+            }
             () = &mut logged_out => {
                 close(connection, ErrorCode::NotAuthorized, "the user's session was ended");
                 return;

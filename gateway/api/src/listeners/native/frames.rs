@@ -16,6 +16,11 @@ use esker_types::{Frame, FrameError, FrameLimits};
 const SMALL_FRAME: usize = 64 << 10;
 /// Least room asked for when the buffer is full.
 const READ_CHUNK: usize = 64 << 10;
+/// Most streams carry only one small request.
+const FIRST_CHUNK: usize = 1 << 10;
+/// Limits of one [`FrameWriter::write_some`]: its parts, and the bytes of small parts that are joined.
+const PARTS_MAX: usize = 256;
+const JOINED_MAX: usize = 32 << 10;
 /// Packets' worth of a stream that are taken at once: each time costs a look at the connection, which its task holds most
 /// of the time when it is busy.
 const CHUNKS: usize = 8;
@@ -70,7 +75,7 @@ pub struct FrameReader {
 
 impl FrameReader {
     pub fn new(stream: quinn::RecvStream, limits: FrameLimits, ingress: Ingress) -> Self {
-        Self { stream, chunks: Chunks::default(), buffer: BytesMut::new(), limits, ingress }
+        Self { stream, chunks: Chunks::default(), buffer: BytesMut::with_capacity(FIRST_CHUNK), limits, ingress }
     }
 
     /// From now on frames may hold a payload of so many bytes, if that is more than they may anyway.
@@ -98,6 +103,10 @@ impl FrameReader {
                 }
                 if self.buffer.len() >= total {
                     let frame = Frame::decode(&mut self.buffer, self.limits)?;
+                    if total > 4 * READ_CHUNK {
+                        // Otherwise an idle stream would keep the frame's allocation.
+                        self.buffer = BytesMut::from(&self.buffer[..]);
+                    }
                     return Ok(frame.map(|frame| Received { frame, room }));
                 }
             }
@@ -170,6 +179,40 @@ impl FrameWriter {
             chunks.push(self.head.split().freeze());
         }
         self.stream.write_all_chunks(&mut chunks).await
+    }
+
+    /// Writes as much as flow control allows, and returns its size. Cancel-safe.
+    ///
+    /// QUIC keeps what it was given until the peer acknowledges it. With `copies`, that does not keep `parts` in memory.
+    pub async fn write_some(
+        &mut self,
+        parts: impl Iterator<Item = Bytes>,
+        copies: bool,
+    ) -> Result<usize, quinn::WriteError> {
+        let mut parts: Vec<Bytes> = parts.take(PARTS_MAX).collect();
+        if !copies {
+            return Ok(self.stream.write_chunks(&mut parts).await?.bytes);
+        }
+        let mut bytes = 0;
+        let fits = |part: &&Bytes| {
+            bytes += part.len();
+            bytes <= JOINED_MAX
+        };
+        match (parts.iter().take_while(fits).count(), parts.first()) {
+            (0 | 1, Some(first)) => self.stream.write(first).await,
+            (count, _) => self.stream.write(&parts[..count].concat()).await,
+        }
+    }
+
+    /// Waits until flow control allows a write. Cancel-safe.
+    pub async fn writable(&mut self) -> Result<(), quinn::WriteError> {
+        self.stream.write(&[]).await.map(drop)
+    }
+
+    /// Aborts the stream. The peer discards an incomplete frame.
+    pub fn reset(&mut self) {
+        // An error means that the stream is over already.
+        let _ = self.stream.reset(0u32.into());
     }
 
     /// Ends the stream in good order: all that was written still arrives.

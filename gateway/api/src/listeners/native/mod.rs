@@ -13,6 +13,7 @@ mod mirror;
 mod produce;
 mod read;
 mod subscribe;
+mod unsent;
 mod welcome;
 
 pub use clients::{ClientCertificates, follow_cluster_ca};

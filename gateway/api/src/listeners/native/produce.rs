@@ -26,6 +26,7 @@ use crate::admin::producers;
 
 /// After a failure, the client is given this long to see it and end the stream.
 const LAST_WORDS: Duration = Duration::from_secs(1);
+const WAIT_UNDER_PRESSURE: Duration = Duration::from_millis(100);
 
 pub async fn serve(
     client: &Client,
@@ -126,6 +127,7 @@ async fn take_batches(
             Ok(None) => return Ok(()),
             Err(error) => {
                 answer_now(&pending, &frame, error).await;
+                drop((frame, room));
                 return refuse_rest(reader, &pending).await;
             }
         }
@@ -149,11 +151,27 @@ async fn submit(
     if frame.opcode != opcode::client::PRODUCE {
         return Err(ErrorInfo::new(ErrorCode::InvalidRequest, format!("opcode {} on a Produce stream", frame.opcode)));
     }
-    match append::submit(&gateway.write, handle, frame.payload_bytes(), terms).await {
+    // Cancel-safe: a batch that still waits has not reached its shard.
+    let submitted = tokio::select! {
+        biased;
+        submitted = append::submit(&gateway.write, handle, frame.payload_bytes(), terms) => submitted,
+        // A producer without acks would not send it again.
+        error = memory_is_short(client), if frame.request_id != 0 => return Err(error),
+    };
+    match submitted {
         Ok(submitted) => Ok(Some(Pending::shard(frame.request_id, submitted, arrived))),
         Err(refused) if refused.error.error_code() == Some(ErrorCode::ShuttingDown) => Ok(None),
         Err(refused) => Err(refused.error),
     }
+}
+
+/// Further batches pile up in QUIC's buffers behind one that waits. Under memory pressure they must wait in the client instead.
+async fn memory_is_short(client: &Client) -> ErrorInfo {
+    tokio::time::sleep(WAIT_UNDER_PRESSURE).await;
+    // The sender lives as long as the gateway.
+    drop(client.gateway.storage.memory.pressure.subscribe().wait_for(|is_short| *is_short).await);
+    client.gateway.telemetry.metrics.memory_rejected_batches.inc();
+    ErrorInfo::new(ErrorCode::TimedOutBefore, "the gateway is short of memory: send the batch again")
 }
 
 /// Nothing more is appended; frames that are under way are answered, so that the client knows.

@@ -1,10 +1,11 @@
 //! The `Read` stream: the gateway pushes whole batches from an offset on, as fast as QUIC's flow control lets it, and
 //! then follows the high watermark.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use esker_gateway_data::gateway::Gateway;
 use esker_gateway_data::read::{
     BoundsWatch, Chunk, Origin, PartitionReader, ReadSource, aborted_in, find_position, out_of_range, records,
@@ -19,17 +20,21 @@ use esker_metadata_core::rights::Operation;
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, Frame, Offset, PartitionId, opcode};
 use esker_wire::native::{OffsetRange, Position, ReadBatches, ReadOpen, ReadOpened};
+use tokio::time::Instant;
 
 use super::connection::Client;
 use super::frames::{FrameWriter, StreamError};
 use super::isolation::{Isolation, beyond, up_to};
 use super::lane::{Counted, Kind, Lane};
+use super::unsent::Unsent;
 
 /// How long a stream waits for a partition that is being recovered before the client is sent away to try again.
 pub const RECOVERY_WAIT: Duration = Duration::from_secs(5);
 
-/// A consumer that takes nothing for this long returns its read-ahead to the budget.
+/// A consumer that takes nothing for this long releases its records. While memory is short, it has this long for all of a read.
 const STALL_MAX: Duration = Duration::from_secs(10);
+/// The same while memory is short.
+const STALL_SHORT: Duration = Duration::from_millis(500);
 
 /// One reader.
 struct Reading {
@@ -37,9 +42,12 @@ struct Reading {
     source: ReadSource,
     news: BoundsWatch,
     standing: Standing,
-    quota: Allowance,
+    quota: Arc<Allowance>,
     client: Arc<Counters>,
     reader: PartitionReader,
+    /// The entries of the last read that no push has taken yet, and the time of that read.
+    ready: VecDeque<CachedEntry>,
+    read_at: Instant,
     lane: Lane,
     /// As what the lane counts this reader; none before its first push.
     counted: Option<Counted>,
@@ -65,6 +73,10 @@ pub async fn serve(client: &Client, open: Frame, mut writer: FrameWriter) -> Res
                 Ok(()) => None,
                 Err(Stop::Error(error)) => Some(error),
                 Err(Stop::PeerGone) => return Ok(()),
+                Err(Stop::InFrame) => {
+                    writer.reset();
+                    return Ok(());
+                }
             }
         }
         Err(error) => Some(error),
@@ -81,6 +93,8 @@ pub async fn serve(client: &Client, open: Frame, mut writer: FrameWriter) -> Res
 enum Stop {
     Error(ErrorInfo),
     PeerGone,
+    /// A frame cannot be completed. The client opens another stream at its position.
+    InFrame,
 }
 
 async fn begin(client: &Client, open: &Frame) -> Result<(Reading, ReadOpened), ErrorInfo> {
@@ -115,13 +129,16 @@ async fn begin(client: &Client, open: &Frame) -> Result<(Reading, ReadOpened), E
     let asked = usize::try_from(request.push_bytes_max).unwrap_or(usize::MAX);
     let mut reader = PartitionReader::default();
     reader.set_committed(request.committed);
+    reader.charge_memory();
     let reading = Reading {
         gateway: gateway.clone(),
         news: source.watch(),
         standing,
-        quota: client.quota.clone(),
+        quota: Arc::new(client.quota.clone()),
         client: client.counters.clone(),
         reader,
+        ready: VecDeque::new(),
+        read_at: Instant::now(),
         source,
         lane: client.lane.clone(),
         counted: None,
@@ -173,7 +190,7 @@ impl Reading {
                 continue;
             }
             if self.lost.is_some() {
-                self.push(&[], news, writer).await?;
+                self.push(Vec::new(), news, writer).await?;
             }
             if !self.source.reaches_log_end() {
                 return Err(Stop::Error(self.gateway.cluster.not_owner(self.source.partition(), ErrorCode::NotOwner)));
@@ -189,7 +206,7 @@ impl Reading {
         // The end lies in a lost range, or right after it: without this push the client would request the range again.
         if self.lost.is_some() {
             let news = self.source.bounds();
-            self.push(&[], News { high_watermark: self.isolation.end(&news), ..news }, writer).await?;
+            self.push(Vec::new(), News { high_watermark: self.isolation.end(&news), ..news }, writer).await?;
         }
         Ok(())
     }
@@ -206,8 +223,8 @@ impl Reading {
                     Origin::Copies | Origin::Bucket => self.count_as(Kind::Replay),
                     Origin::Bookies => {}
                 }
-                let entries = self.readable(entries, &news)?;
-                self.push_in_parts(&entries, news, writer).await
+                (self.ready, self.read_at) = (self.readable(entries, &news)?.into(), Instant::now());
+                self.push_in_parts(news, writer).await
             }
             Chunk::Lost { from, to } if self.skip_lost => {
                 self.lost = Some(OffsetRange { from, to });
@@ -251,41 +268,28 @@ impl Reading {
     }
 
     /// A chunk from a bookie is larger than a push.
-    async fn push_in_parts(
-        &mut self,
-        entries: &[CachedEntry],
-        news: News,
-        writer: &mut FrameWriter,
-    ) -> Result<(), Stop> {
-        let mut rest = entries;
-        while !rest.is_empty() && self.offset < self.end {
+    async fn push_in_parts(&mut self, news: News, writer: &mut FrameWriter) -> Result<(), Stop> {
+        while !self.ready.is_empty() && self.offset < self.end {
             let mut bytes = 0;
-            let count = rest.iter().take_while(|entry| {
+            let count = self.ready.iter().take_while(|entry| {
                 bytes += entry.batches.len();
                 bytes <= self.push_bytes
             });
-            let (now, later) = rest.split_at(count.count().max(1));
-            self.push(now, news, writer).await?;
-            rest = later;
+            let count = count.count().max(1);
+            let entries = self.ready.drain(..count).collect();
+            self.push(entries, news, writer).await?;
         }
         Ok(())
     }
 
-    async fn push(&mut self, entries: &[CachedEntry], news: News, writer: &mut FrameWriter) -> Result<(), Stop> {
-        // Cancel-safe: all three are.
-        tokio::select! {
-            biased;
-            () = self.quota.admit(QuotaKind::FetchBytes, entries.iter().map(|entry| entry.batches.len()).sum()) => {}
-            () = writer.stopped() => return Err(Stop::PeerGone),
-            refused = self.standing.lost() => return Err(Stop::Error(refused)),
-        }
+    async fn push(&mut self, entries: Vec<CachedEntry>, news: News, writer: &mut FrameWriter) -> Result<(), Stop> {
         let from = self.offset;
         if let Some(last) = entries.last() {
             self.offset = last.end_offset;
         }
         let aborted = match self.isolation == Isolation::Committed && news.has_aborted && !entries.is_empty() {
             true => {
-                let found = aborted_in(&self.gateway.read, &self.source, entries, (from, self.offset)).await;
+                let found = aborted_in(&self.gateway.read, &self.source, &entries, (from, self.offset)).await;
                 found.map_err(Stop::Error)?
             }
             false => Vec::new(),
@@ -300,21 +304,80 @@ impl Reading {
             compacted: entries.iter().any(|entry| entry.compacted),
         };
         let payload: Vec<Bytes> = entries.iter().map(|entry| entry.batches.clone()).collect();
-        let frame = Frame { payload, ..Frame::new(opcode::client::READ_BATCHES, self.request_id, &message) };
-        self.gateway.telemetry.metrics.read_bytes.inc_by(frame.payload_len() as u64);
-        let bytes = frame.payload_len();
-        let amount = Amount::new(bytes, records(entries, from));
-        let counters = self.source.count_sent(&self.gateway.telemetry.usage, bytes);
+        let (mut head, count) = (BytesMut::new(), records(&entries, from));
+        Frame { payload, ..Frame::new(opcode::client::READ_BATCHES, self.request_id, &message) }.encode_head(&mut head);
+        let mut unsent = Unsent::new(head.freeze(), entries, from..self.offset);
+        self.admit(&mut unsent, writer).await?;
+        self.gateway.telemetry.metrics.read_bytes.inc_by(unsent.bytes as u64);
+        let amount = Amount::new(unsent.bytes, count);
+        let counters = self.source.count_sent(&self.gateway.telemetry.usage, unsent.bytes);
         counters.given(Door::Quic, amount);
         counters.found_in(self.reader.origin().tier(), amount);
         self.client.given(Door::Quic, amount);
-        let mut write = std::pin::pin!(writer.write(&frame));
-        if self.reader.origin() != Origin::Tail {
-            match tokio::time::timeout(STALL_MAX, &mut write).await {
-                Ok(written) => return written.map_err(|_| Stop::PeerGone),
-                Err(_) => self.reader.release(),
+        self.send(unsent, writer).await
+    }
+
+    /// Waits for the client's quota.
+    async fn admit(&mut self, unsent: &mut Unsent, writer: &mut FrameWriter) -> Result<(), Stop> {
+        let quota = self.quota.clone();
+        let mut admitted = std::pin::pin!(quota.admit(QuotaKind::FetchBytes, unsent.bytes));
+        loop {
+            // Cancel-safe: all four are.
+            tokio::select! {
+                biased;
+                () = &mut admitted => return Ok(()),
+                () = writer.stopped() => return Err(Stop::PeerGone),
+                refused = self.standing.lost() => return Err(Stop::Error(refused)),
+                () = tokio::time::sleep(STALL_SHORT) => if self.is_memory_short() {
+                    self.release(unsent);
+                },
             }
         }
-        write.await.map_err(|_| Stop::PeerGone)
+    }
+
+    async fn send(&mut self, mut unsent: Unsent, writer: &mut FrameWriter) -> Result<(), Stop> {
+        let mut progress = Instant::now();
+        while !unsent.is_done() {
+            if unsent.needs_records() {
+                writer.writable().await.map_err(|_| Stop::PeerGone)?;
+                // Boxed, so that the futures of ordinary streams stay small.
+                Box::pin(self.refill(&mut unsent)).await.ok_or(Stop::InFrame)?;
+                (progress, self.read_at) = (Instant::now(), Instant::now());
+            }
+            let write = writer.write_some(unsent.parts(), self.reader.origin() != Origin::Tail);
+            if let Ok(written) = tokio::time::timeout(STALL_SHORT, write).await {
+                unsent.advance(written.map_err(|_| Stop::PeerGone)?);
+                progress = Instant::now();
+            }
+            let is_slow = progress.elapsed() >= STALL_SHORT || self.read_at.elapsed() >= STALL_MAX;
+            if is_slow && (progress.elapsed() >= STALL_MAX || self.is_memory_short()) {
+                self.release(&mut unsent);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_memory_short(&self) -> bool {
+        self.gateway.storage.memory.is_short(self.reader.origin().tier())
+    }
+
+    fn release(&mut self, unsent: &mut Unsent) {
+        unsent.release();
+        self.ready = VecDeque::new();
+        self.reader.release();
+    }
+
+    /// None: the records are no longer readable here, or have changed.
+    async fn refill(&mut self, unsent: &mut Unsent) -> Option<()> {
+        let (offsets, news) = (unsent.offsets.clone(), self.source.bounds());
+        if news.gone || news.deleted || offsets.start < news.log_start || self.standing.check().is_err() {
+            return None;
+        }
+        self.reader.limit_bookie_reads(unsent.bytes);
+        let span = offsets.start..news.high_watermark;
+        let read = self.reader.read(&self.gateway.read, &self.source, span, unsent.bytes).await;
+        self.reader.limit_bookie_reads(usize::MAX);
+        let Chunk::Entries(entries) = read.ok()? else { return None };
+        unsent.refill(up_to(entries, offsets.start, offsets.end).ok()?).then_some(())
     }
 }

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::load::{Chunk, Job, Load};
 use super::{Connection, Scheduler};
 use crate::read::{Origin, PartitionReader, ReadError, ReadSource, skip_gap};
+use crate::storage::memory::Memory;
 use crate::storage::partition::News;
 use crate::storage::tail::CachedEntry;
 
@@ -120,7 +121,7 @@ impl Cursor {
             Ok((chunk, reserved)) => {
                 let mut held = load.held;
                 held.resize(chunk.bytes());
-                self.next = chunk.end;
+                (self.next, self.used) = (chunk.end, self.used.max(loaded.at));
                 self.chunks.push_back((chunk, [reserved, held]));
             }
             Err(error) => self.state = State::Failed(error, loaded.at),
@@ -167,6 +168,12 @@ impl Cursor {
     /// Whether it has a chunk or is loading one.
     pub fn is_active(&self) -> bool {
         !self.chunks.is_empty() || matches!(self.state, State::Loading(_))
+    }
+
+    /// Whether it has held records for `idle` without a fetch, while other consumers wait for their memory.
+    pub fn blocks_others(&mut self, memory: &Memory, idle: Duration) -> bool {
+        self.collect();
+        self.used.elapsed() >= idle && self.chunks.iter().any(|(chunk, _)| memory.is_short(chunk.origin.tier()))
     }
 
     /// Whether dropping it loses nothing.

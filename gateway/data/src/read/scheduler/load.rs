@@ -98,6 +98,7 @@ impl Job {
     async fn read(&mut self) -> Result<Chunk, ReadError> {
         let mut span = self.offset..self.news.high_watermark;
         self.reader.limit_bookie_reads(self.bytes_max);
+        self.reader.charge_memory();
         self.reader.set_committed(self.committed);
         let found = self.reader.next_after_gap(&self.path, &self.source, &mut span, self.bytes_max).await?;
         let (start, origin, mut entries) = (span.start, self.reader.origin(), found.unwrap_or_default());

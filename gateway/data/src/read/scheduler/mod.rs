@@ -6,7 +6,7 @@
 //! ```
 //! A cursor and its load outlive the fetch that started them, so a response can leave at its deadline and the next fetch finds the
 //! records. Every chunk is reserved in the budget before it is read. Connections get equal shares, and one that holds nothing may
-//! always read one chunk. The memory in use is therefore at most the budget plus one chunk per connection.
+//! always start one load. That load can wait for [`Memory`](crate::storage::memory::Memory), which is the hard limit.
 
 mod cursor;
 mod load;
@@ -79,6 +79,7 @@ impl Scheduler {
             let mut cursors = connection.cursors.lock();
             let before = cursors.open.len();
             cursors.drop_idle(if is_contended { IDLE_CONTENDED } else { IDLE_MAX });
+            cursors.open.retain(|_, cursor| !cursor.blocks_others(&self.path.storage.memory, IDLE_ABOVE_SHARE));
             if is_contended && connection.held.used() > share {
                 cursors.shrink(&connection.held, share, |cursor| cursor.used.elapsed() >= IDLE_ABOVE_SHARE);
             }

@@ -63,6 +63,16 @@ impl PointState {
         *self.urgent.lock() = Some((partitions.into_iter().collect(), Instant::now() + URGENT_FOR));
     }
 
+    pub fn urgent(&self) -> Vec<PartitionId> {
+        let urgent = self.urgent.lock();
+        urgent
+            .iter()
+            .filter(|(_, until)| Instant::now() < *until)
+            .flat_map(|(partitions, _)| partitions)
+            .copied()
+            .collect()
+    }
+
     pub fn is_urgent(&self, partition: PartitionId) -> bool {
         let urgent = self.urgent.lock();
         urgent.as_ref().is_some_and(|(partitions, until)| partitions.contains(&partition) && Instant::now() < *until)

@@ -1,10 +1,10 @@
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, broadcast, watch};
 
 use esker_gateway_core::partition::Phase;
 use esker_gateway_core::producers::Transactions;
@@ -31,6 +31,8 @@ pub struct Handle {
     open_bytes: AtomicU64,
     /// When the oldest append came that the core still has, in nanoseconds of the gateway's clock; `u64::MAX` = there is none.
     oldest: AtomicU64,
+    /// It is in [`Handles::busy`].
+    is_listed: AtomicBool,
     /// What went through it here.
     pub passed: Passed,
     /// The same for people, whichever handle it had. Not there before anything passes.
@@ -87,6 +89,7 @@ impl Handle {
             state_bytes: AtomicUsize::new(0),
             open_bytes: AtomicU64::new(0),
             oldest: AtomicU64::new(u64::MAX),
+            is_listed: AtomicBool::new(false),
             passed: Passed::default(),
             counters: OnceLock::new(),
             before_loss: Mutex::default(),
@@ -164,19 +167,53 @@ impl News {
 }
 
 /// All partitions that this gateway has, for doors. Looked up when a stream opens, not per batch.
-#[derive(Default)]
 pub struct Handles {
     by_id: RwLock<HashMap<PartitionId, Arc<Handle>>>,
+    busy: Mutex<Vec<Arc<Handle>>>,
+    changes: broadcast::Sender<PartitionId>,
+}
+
+impl Default for Handles {
+    fn default() -> Self {
+        Self { by_id: RwLock::default(), busy: Mutex::default(), changes: broadcast::Sender::new(4_096) }
+    }
 }
 
 impl Handles {
+    /// The partitions whose handle is added or removed from now on.
+    pub fn changes(&self) -> broadcast::Receiver<PartitionId> {
+        self.changes.subscribe()
+    }
+
+    /// The shard calls this after it has updated a handle.
+    pub fn updated(&self, handle: &Arc<Handle>) {
+        if !handle.is_listed.swap(true, Ordering::AcqRel) {
+            self.busy.lock().push(handle.clone());
+        }
+    }
+
+    /// The partitions that are not ready, or have unacknowledged appends. For one periodic caller.
+    pub fn busy(&self) -> Vec<Arc<Handle>> {
+        let mut busy = std::mem::take(&mut *self.busy.lock());
+        busy.retain(|handle| {
+            // Before its state is read: a later update lists it again.
+            handle.is_listed.swap(false, Ordering::AcqRel);
+            let news = handle.news();
+            !news.gone && (!news.is_ready() || handle.oldest.load(Ordering::Relaxed) != u64::MAX)
+        });
+        busy.iter().for_each(|handle| self.updated(handle));
+        busy
+    }
+
     pub fn get(&self, id: PartitionId) -> Option<Arc<Handle>> {
         self.by_id.read().get(&id).cloned()
     }
 
     pub fn put(&self, handle: Arc<Handle>) {
-        let mut handles = self.by_id.write();
-        handles.insert(handle.id, handle);
+        let id = handle.id;
+        self.updated(&handle);
+        self.by_id.write().insert(id, handle);
+        _ = self.changes.send(id);
     }
 
     /// Removes exactly this handle: a newer one under the same id stays.
@@ -184,6 +221,7 @@ impl Handles {
         let mut handles = self.by_id.write();
         if handles.get(&handle.id).is_some_and(|held| Arc::ptr_eq(held, handle)) {
             handles.remove(&handle.id);
+            _ = self.changes.send(handle.id);
         }
     }
 

@@ -43,6 +43,9 @@ impl Shard {
                 slot.armed = Some(deadline);
                 self.timers.arm(deadline, id);
             }
+            if !matches!(slot.core.phase(), Phase::Recovering { .. }) {
+                self.intake.finished(id);
+            }
             let over = slot.is_over();
             self.slots.insert(id, slot);
             if over {
@@ -88,6 +91,7 @@ impl Shard {
         }
         let oldest = slot.tickets.oldest(patience);
         slot.handle.waits_since(oldest);
+        self.services.handles.updated(&slot.handle);
         slot.is_isolated = self.zones.is_enforced()
             && high_watermark.is_none()
             && oldest.is_some_and(|came| done.since(came) >= ISOLATED_AFTER)

@@ -4,6 +4,7 @@
 
 mod carry;
 mod early;
+mod intake;
 mod mailbox;
 pub mod proposer;
 mod run;

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::early::EarlyTransfers;
+use super::intake::Intake;
 use super::mailbox::{Append, Control, Inbox, PartitionNews, Shards};
 use super::proposer::Proposer;
 use super::slot::{Slot, refuse};
@@ -58,7 +59,8 @@ pub(super) struct Shard {
     pub session: Option<(GatewayId, SessionId)>,
     /// State for partitions that metadata has not told us of yet.
     pub early: EarlyTransfers,
-    pub slots: HashMap<PartitionId, Slot>,
+    pub intake: Intake<PartitionNews>,
+    pub slots: HashMap<PartitionId, Box<Slot>>,
     pub dirty: Vec<PartitionId>,
     pub timers: Timers,
     pub penalties: Penalties,
@@ -75,6 +77,7 @@ pub fn start(services: &Arc<Services>, inboxes: Vec<Inbox>, fault: &watch::Sende
             services: services.clone(),
             session: None,
             early: EarlyTransfers::default(),
+            intake: Intake::new(),
             slots: HashMap::new(),
             dirty: Vec::new(),
             timers: Timers::default(),
@@ -101,7 +104,13 @@ impl Shard {
         let mut retention = tokio::time::interval(self.services.core.retention_interval);
         retention.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            let wake = self.timers.next().map(|at| self.services.clock.instant(at));
+            let wake = self
+                .timers
+                .next()
+                .into_iter()
+                .chain(self.intake.deadline())
+                .min()
+                .map(|at| self.services.clock.instant(at));
             tokio::select! {
                 biased;
                 () = cancel.cancelled() => break,
@@ -123,6 +132,7 @@ impl Shard {
             controls.drain(..).for_each(|control| self.on_control(now, control));
             appends.drain(..).for_each(|append| self.on_append(now, append));
             self.on_timers(now);
+            self.admit(now);
             self.carry_out(now);
         }
         self.slots.drain().for_each(|(_, mut slot)| {
@@ -174,6 +184,7 @@ impl Shard {
             }
             Control::Info(news) => self.on_info(now, news),
             Control::Deleted(partition) => {
+                self.intake.waiting.remove(&partition);
                 if let Some(slot) = self.slots.get_mut(&partition) {
                     slot.assigned = false;
                 }
@@ -266,12 +277,28 @@ impl Shard {
     }
 
     fn on_info(&mut self, now: Time, news: PartitionNews) {
+        let record = &news.info.record;
+        self.intake.waiting.remove(&record.id);
+        if self.slots.contains_key(&record.id) || (record.open.is_none() && record.last.is_none()) {
+            return self.load(now, news);
+        }
+        self.intake.waiting.insert(record.id, news);
+        self.admit(now);
+    }
+
+    fn admit(&mut self, now: Time) {
+        while let Some(news) = self.intake.admit(now) {
+            self.load(now, news);
+        }
+    }
+
+    fn load(&mut self, now: Time, news: PartitionNews) {
         let PartitionNews { revision, info, settings, rules } = news;
         let id = info.record.id;
         let session = self.session.map(|(_, session)| session);
         let ours = info.record.owner.as_ref().is_some_and(|owner| Some(owner.session) == session);
         if !self.slots.contains_key(&id) {
-            let Some(identity) = self.session.filter(|_| ours) else { return };
+            let Some(identity) = self.session.filter(|_| ours) else { return self.intake.finished(id) };
             self.take_in(now, &info.record, identity, settings.clone());
         }
         let Some(slot) = self.slots.get_mut(&id) else { return };
@@ -312,14 +339,14 @@ impl Shard {
             starved: None,
             is_isolated: false,
         };
-        self.slots.insert(record.id, slot);
+        self.slots.insert(record.id, Box::new(slot));
         self.services.metrics.partitions.inc();
     }
 
     /// What an old session owned is not ours any more, whatever the cores think: their epochs are dead.
     fn on_session(&mut self, session: Option<(GatewayId, SessionId)>) {
         if self.session != session {
-            self.session = session;
+            (self.session, self.intake) = (session, Intake::new());
             let all: Vec<PartitionId> = self.slots.keys().copied().collect();
             all.into_iter().for_each(|id| self.drop_slot(id));
         }
@@ -360,7 +387,7 @@ impl Shard {
 
     /// Precedes every event that can raise the log start.
     fn refresh_hold(&mut self, now: Time, partition: PartitionId) {
-        let Some(Slot { handle, .. }) = self.slots.get(&partition) else { return };
+        let Some(Slot { handle, .. }) = self.slots.get(&partition).map(Box::as_ref) else { return };
         let floor = self.services.view.read(|state| handle.queue.retention_floor(state, handle.topic));
         self.feed(now, partition, Event::RetentionFloor(floor));
     }

@@ -42,8 +42,7 @@ pub fn is_shared(state: &State, group: &str, topic: TopicId) -> bool {
 
 /// All such topics, deleted ones in their grace period included.
 pub fn shared_topics<'a>(state: &'a State, group: &'a str) -> impl Iterator<Item = &'a Arc<TopicRecord>> {
-    let topics = state.state_topics().filter_map(move |topic| state.data_topic(topic));
-    topics.filter(move |topic| is_shared(state, group, topic.id))
+    state.subscribed_topics(group).filter(move |topic| is_shared(state, group, topic.id))
 }
 
 /// Topics as our copy of the metadata has them.

@@ -90,7 +90,7 @@ pub fn run(compactor: Arc<Compactor>, passes: Passes, cancel: CancellationToken)
 /// Partitions of the session whose topics are compacted and stay on bookies.
 fn compacted(state: &State, session: SessionId, has_bucket: bool) -> BTreeMap<PartitionId, Inputs> {
     let mut found = BTreeMap::new();
-    for topic in state.topics().filter(|topic| !topic.internal) {
+    for topic in state.compacted_topics().filter(|topic| !topic.internal) {
         let stays_here = |_: &Compaction| !has_bucket || !state.effective(topic).offload;
         let Some(wants) = topic.settings.compaction().filter(stays_here) else { continue };
         for record in topic.partitions.iter().filter_map(|id| state.partition(*id)) {

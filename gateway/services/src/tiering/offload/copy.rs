@@ -24,8 +24,6 @@ use super::work::{Failed, Failure, Work};
 
 /// Read back from the bucket at once.
 const VERIFY_BYTES: u64 = 8 << 20;
-/// One request to a cloud bucket carries about 60 MB/s, less than a gateway receives.
-const VERIFY_READS: usize = 4;
 /// An object's end: trailer, directory, and most footers.
 const END_BYTES: u64 = 64 << 10;
 
@@ -179,7 +177,7 @@ impl Work {
         }
         let mut reads = FuturesOrdered::new();
         loop {
-            while at < needed && reads.len() < VERIFY_READS {
+            while at < needed && reads.len() < self.gateway.config.objects.cache.store.parts_in_flight as usize {
                 let to = needed.min(at + VERIFY_BYTES);
                 reads.push_back(self.near_end(&key, &end, size, at..to));
                 at = to;

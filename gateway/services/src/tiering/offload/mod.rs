@@ -3,6 +3,7 @@
 //! One task looks at the partitions that this gateway owns and starts what is due, a step at a time for each, a bounded
 //! number at once. Nothing of it is on the way of an append: a bucket in trouble leaves segments on bookies.
 
+mod agenda;
 mod claim;
 mod clean;
 mod copies;
@@ -30,8 +31,9 @@ use std::time::Duration;
 
 use esker_cache_core::clean::History;
 use esker_cache_core::steps::{Event, Evictions, Policy, Step, Tier};
-use esker_metadata_core::PartitionInfo;
+use esker_metadata_client::{News, NewsEvent};
 use esker_metadata_core::conditions::{Code, Failures};
+use esker_metadata_core::{Change, PartitionInfo, State};
 use esker_net::BoxFuture;
 use esker_types::{AllRules, Offset, PartitionId, SessionId};
 use futures_util::FutureExt;
@@ -49,6 +51,7 @@ pub use esker_gateway_data::config::ObjectsConfig;
 use esker_gateway_data::gateway::Gateway;
 
 use crate::coordinators::transactions::Transactions;
+use agenda::Agenda;
 use copies::Copies;
 pub use esker_gateway_data::storage::bucket::Bucket;
 use progress::Progress;
@@ -59,7 +62,7 @@ use crate::tiering::compaction::Compactor;
 use crate::tiering::compaction::passes::Passes;
 use crate::tiering::stalls;
 
-/// Least time between two looks at all partitions: news come in bursts.
+/// Least time between two looks without a finished step: news come in bursts.
 const LOOK_MIN: Duration = Duration::from_millis(50);
 /// Longest time: ages are reached without news.
 const LOOK_MAX: Duration = Duration::from_secs(1);
@@ -72,7 +75,8 @@ const IDLE_MAX: Duration = Duration::from_secs(5);
 const SMOOTHING: f64 = 10.0;
 const RETRY_MIN: Duration = Duration::from_millis(100);
 /// Reads from bookies in flight, of all segments together. Consumers keep at least half of `read.concurrency`.
-const READS_MAX: usize = 16;
+const READS_PER_UPLOAD: usize = 4;
+const READS_MIN: usize = 16;
 
 /// A step to be done.
 struct Due {
@@ -103,8 +107,12 @@ struct Driver {
     partitions: HashMap<PartitionId, Progress>,
     /// Whether the segments that wait come before all else at the next look: neither may keep the other out for ever.
     sharing_first: bool,
-    /// Where the last look stopped for want of a place: the next one begins there.
-    from: PartitionId,
+    /// Finding shared objects takes time for each partition, so it is not repeated before this.
+    share_from: Instant,
+    /// Holds every partition with history that has no step in progress.
+    agenda: Agenda,
+    /// The session for which the agenda was filled.
+    session: Option<SessionId>,
     spell: Spell,
     failures: Failures<PartitionId>,
     counted: Option<Instant>,
@@ -130,6 +138,7 @@ pub fn run(
     Box::pin(async move {
         let incarnation = gateway.cluster.incarnation();
         let places = Arc::new(Semaphore::new(gateway.config.objects.concurrency as usize));
+        let reads_max = (READS_PER_UPLOAD * places.available_permits()).max(READS_MIN);
         let grace = gateway.config.objects.grave_grace.0;
         let (done, mut finished) = mpsc::channel::<Done>(places.available_permits());
         let work = Arc::new(Work {
@@ -141,8 +150,9 @@ pub fn run(
             incarnation,
             compactor,
             passes,
-            reads: Arc::new(Semaphore::new((gateway.config.read.concurrency as usize / 2).clamp(1, READS_MAX))),
+            reads: Arc::new(Semaphore::new((gateway.config.read.concurrency as usize / 2).clamp(1, reads_max))),
             meter: Default::default(),
+            scrub_rate: AtomicU64::new(0),
         });
         let mut driver = Driver {
             gateway: gateway.clone(),
@@ -153,7 +163,9 @@ pub fn run(
             done,
             partitions: HashMap::new(),
             sharing_first: false,
-            from: PartitionId(0),
+            share_from: Instant::now(),
+            agenda: Agenda::default(),
+            session: None,
             spell: Spell::default(),
             failures: Failures::default(),
             counted: None,
@@ -170,9 +182,9 @@ pub fn run(
             cancel.clone(),
         ));
         let mut claiming = std::pin::pin!(claim::claimed(&gateway, &bucket));
-        let mut ours = false;
+        let (mut ours, mut news) = (false, gateway.cluster.view.news());
         loop {
-            let seen = gateway.cluster.view.revision();
+            std::iter::from_fn(|| news.try_next()).for_each(|event| driver.on_metadata(&event));
             let pause = driver.look(ours && (bucket.store.is_read_only() || bucket.guard.may_write()));
             // Cancel-safe: nothing is taken from a wait that loses, and the claim goes on where it was.
             tokio::select! {
@@ -187,27 +199,45 @@ pub fn run(
                     driver.tasks.spawn(scrub::run(driver.work.clone(), cancel.clone()));
                 }
                 Some(one) = finished.recv() => driver.settle(one),
-                () = changed(&gateway, seen, pause) => {}
+                event = changed(&mut news, pause) => event.iter().for_each(|event| driver.on_metadata(event)),
             }
         }
     })
 }
 
-async fn changed(gateway: &Gateway, seen: u64, pause: Duration) {
+async fn changed(news: &mut News, pause: Duration) -> Option<NewsEvent> {
     tokio::time::sleep(pause).await;
-    let _ = tokio::time::timeout(LOOK_MAX, gateway.cluster.view.changed(seen)).await;
+    tokio::time::timeout(LOOK_MAX, news.next()).await.ok()?
 }
 
 impl Driver {
+    fn on_metadata(&mut self, event: &NewsEvent) {
+        let NewsEvent::Delta(delta) = event else { return self.session = None };
+        for change in &delta.changes {
+            match change {
+                Change::Partition(row) => self.agenda.add(row.id, Instant::now()),
+                Change::PartitionGone(key) => self.agenda.add(key.id, Instant::now()),
+                Change::Segment(row) => self.agenda.add(row.segment.partition, Instant::now()),
+                _ => {}
+            }
+        }
+    }
+
     /// Starts what is due, as far as there are places. Gives the time to wait before the next look.
     fn look(&mut self, ours: bool) -> Duration {
         let (gateway, began) = (self.gateway.clone(), Instant::now());
         let Some(session) = gateway.cluster.session() else {
             self.partitions.clear();
+            self.session = None;
             return LOOK_MIN;
         };
+        if self.session.replace(session) != Some(session) {
+            let all = gateway.cluster.view.read(|state| survey::with_history(state, session));
+            all.into_iter().for_each(|id| self.agenda.add(id, began));
+        }
         if self.counted.is_none_or(|at| at.elapsed() >= LOOK_MAX) {
             self.count(session);
+            self.work.bucket.points.urgent().into_iter().for_each(|id| self.agenda.add(id, began));
             self.failures.retain(|id| self.partitions.get(id).is_some_and(|progress| progress.idle_with.is_none()));
             stalls::report(&gateway, "offload", &self.failures);
         }
@@ -255,35 +285,44 @@ impl Driver {
 
     fn start_due(&mut self, session: SessionId) {
         let gateway = self.gateway.clone();
-        let mut ours = gateway.cluster.view.read(|state| survey::with_history(state, session));
-        self.partitions.retain(|id, progress| progress.tier.is_none() || ours.binary_search(id).is_ok());
         // A partition that gets no more compaction steps would never return the memory of its pass.
         self.work.passes.keep(|id| {
             let wants = gateway.cluster.view.read(|state| {
-                let record = state.partition(*id).filter(|record| History::has_objects(record))?;
-                state.live_topic(record.topic)?.settings.compaction()
+                let record = state.partition(*id).filter(|record| survey::has_history(state, session, record))?;
+                state.live_topic(record.topic).filter(|_| History::has_objects(record))?.settings.compaction()
             });
-            ours.binary_search(id).is_ok() && wants.is_some()
+            wants.is_some()
         });
-        let at = ours.partition_point(|id| *id < self.from);
-        ours.rotate_left(at);
-        self.sharing_first = !self.sharing_first;
-        if self.sharing_first {
+        let now = Instant::now();
+        let shares = now >= self.share_from;
+        self.sharing_first ^= shares;
+        if shares && self.sharing_first {
             self.share(session);
         }
-        for id in ours {
-            let Ok(permit) = self.places.clone().try_acquire_owned() else {
-                self.from = id;
-                break;
-            };
+        while let Ok(permit) = self.places.clone().try_acquire_owned()
+            && let Some(id) = self.agenda.pop(now)
+        {
+            let has_history =
+                |state: &State| state.partition(id).is_some_and(|p| survey::has_history(state, session, p));
+            if !gateway.cluster.view.read(has_history) {
+                if self.partitions.get(&id).is_some_and(|progress| progress.tier.is_some()) {
+                    self.partitions.remove(&id);
+                }
+                continue;
+            }
             if let Some(due) = self.due(id, session) {
                 match self.small(&due) {
                     Some(facts) => self.wait(due, &facts),
                     None => self.start(permit, vec![due]),
                 }
             }
+            if let Some(progress) = self.partitions.get(&id).filter(|progress| progress.tier.is_some()) {
+                self.agenda.add(id, progress.not_before.max(now + LOOK_MIN));
+            }
         }
-        self.share(session);
+        if shares {
+            self.share(session);
+        }
     }
 
     /// The next step of a partition, if it can be done now.
@@ -383,6 +422,7 @@ impl Driver {
 
     fn settle(&mut self, done: Done) {
         let Done { members, stored, stall, failed } = done;
+        members.iter().for_each(|(id, _)| self.agenda.add(*id, Instant::now()));
         let Some(first) = members.first().map(|(id, _)| *id) else { return };
         let Some(Failed { by, failure }) = failed else {
             for (id, tier) in members {

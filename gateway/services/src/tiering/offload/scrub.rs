@@ -4,6 +4,7 @@
 //! take far longer. One checks the findings again, so that a condition ends when its cause does.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use esker_cache::Error;
@@ -26,6 +27,8 @@ const STEP_BYTES_MIN: u64 = 128 << 10;
 const BLOCKS_EVERY: u32 = 7;
 /// The first pass waits until the gateway has its partitions.
 const FIRST: Duration = Duration::from_secs(600);
+/// The default rate grows so that the pauses of a pass take no longer than this.
+const PASS_MAX: Duration = Duration::from_secs(30 * 86_400);
 const RECHECK: Duration = Duration::from_secs(30);
 
 /// Runs until `cancel`. The bucket is known to be ours.
@@ -51,6 +54,13 @@ impl Work {
             let (gateway, session) = (&self.gateway, self.gateway.cluster.session());
             let ours = session.map(|session| gateway.cluster.view.read(|state| survey::with_history(state, session)));
             let mut ours = ours.unwrap_or_default();
+            if gateway.config.objects.scrub_rate == super::ObjectsConfig::default().scrub_rate {
+                let stored = |id: &PartitionId| {
+                    gateway.cluster.view.read(|state| Some(state.stored(state.partition(*id)?).compressed))
+                };
+                self.scrub_rate
+                    .store(ours.iter().filter_map(stored).sum::<u64>() / PASS_MAX.as_secs(), Ordering::Relaxed);
+            }
             // A pass can outlast the process. Each one starts elsewhere, so that restarts leave no object unchecked.
             let seed = gateway.cluster.ages.now().records.0.unsigned_abs().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 8;
             let first = seed.checked_rem(ours.len() as u64).unwrap_or(0);
@@ -103,7 +113,7 @@ impl Work {
 
     async fn throttle(&self, bytes: u64) {
         self.gateway.telemetry.metrics.scrubbed_bytes.inc_by(bytes);
-        let rate = self.gateway.config.objects.scrub_rate.0.max(1);
+        let rate = self.gateway.config.objects.scrub_rate.0.max(self.scrub_rate.load(Ordering::Relaxed)).max(1);
         sleep(Duration::from_secs_f64(bytes.max(STEP_BYTES_MIN) as f64 / rate as f64)).await;
     }
 

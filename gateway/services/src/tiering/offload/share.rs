@@ -3,8 +3,9 @@
 use esker_cache_core::object::SegmentFacts;
 use esker_cache_core::steps::{Step, Waiting, gather};
 use esker_types::SessionId;
+use tokio::time::Instant;
 
-use super::{Driver, Due, idle};
+use super::{Driver, Due, LOOK_MAX, LOOK_SHARE, idle};
 
 impl Driver {
     /// The segment that is to be written, if it shares an object with others.
@@ -29,13 +30,17 @@ impl Driver {
 
     /// Starts the objects that are due, as far as there are places. What finds none waits on.
     pub(super) fn share(&mut self, session: SessionId) {
+        let began = Instant::now();
         let waiting: Vec<Waiting> = self.partitions.values().filter_map(|progress| progress.waits).collect();
         self.gateway.telemetry.metrics.offload_waiting_segments.set(i64::try_from(waiting.len()).unwrap_or(i64::MAX));
         let (wall, mut sharing) = (self.gateway.cluster.ages.now().metadata, self.gateway.config.objects.sharing());
         if waiting.iter().any(|one| self.work.bucket.points.is_urgent(one.segment.partition)) {
             sharing.wait_ms = i64::MIN;
         }
-        for object in gather(wall, &waiting, &sharing) {
+        let objects = gather(wall, &waiting, &sharing);
+        // Objects that are due must get the next free place.
+        self.share_from = if objects.is_empty() { began + (began.elapsed() * LOOK_SHARE).min(LOOK_MAX) } else { began };
+        for object in objects {
             let Ok(permit) = self.places.clone().try_acquire_owned() else { return };
             let mut members = Vec::with_capacity(object.len());
             for segment in object {
@@ -59,6 +64,7 @@ impl Driver {
             Err(_) => {
                 if let Some(progress) = self.partitions.get_mut(&due.partition) {
                     progress.tier = Some(due.tier);
+                    self.agenda.add(due.partition, progress.not_before);
                 }
             }
         }

@@ -22,8 +22,11 @@ fn is_ours(record: &PartitionRecord, session: SessionId) -> bool {
 
 /// Partitions of this session with closed segments or a manifest, in order.
 pub(super) fn with_history(state: &State, session: SessionId) -> Vec<PartitionId> {
-    let ours = state.partitions().filter(|p| is_ours(p, session));
-    ours.filter(|p| p.root.is_some() || state.chain(p.id).next().is_some()).map(|p| p.id).collect()
+    state.partitions().filter(|record| has_history(state, session, record)).map(|record| record.id).collect()
+}
+
+pub(super) fn has_history(state: &State, session: SessionId, record: &PartitionRecord) -> bool {
+    is_ours(record, session) && (record.root.is_some() || state.chain(record.id).next().is_some())
 }
 
 /// A partition and what is wanted of it, if it is `session`'s in this very state: under another owner's epoch nothing
@@ -91,13 +94,12 @@ pub(super) fn backlog(
     metrics: &Metrics,
     is_runnable: impl Fn(&Arc<PartitionRecord>, Offset) -> bool,
 ) -> Backlog {
-    let wanted = state
-        .partitions()
-        .filter(|p| is_ours(p, session))
-        .filter(|p| state.topic(p.topic).is_some_and(|topic| is_offloaded(state, topic)));
     let (mut segments, mut bytes, mut oldest, mut runnable) = (0i64, 0i64, wall_ms, 0u64);
-    for record in wanted {
-        for row in state.chain(record.id).filter(|row| row.object.is_none() && row.end_offset > record.kept_from()) {
+    for row in state.segments_without_object() {
+        let Some(record) = state.partition(row.segment.partition).filter(|p| is_ours(p, session)) else { continue };
+        if row.end_offset > record.kept_from()
+            && state.topic(record.topic).is_some_and(|topic| is_offloaded(state, topic))
+        {
             segments += 1;
             bytes = bytes.saturating_add_unsigned(row.bytes);
             oldest = oldest.min(row.closed.0);

@@ -75,6 +75,8 @@ pub(super) struct Work {
     /// One permit for each read from bookies.
     pub reads: Arc<Semaphore>,
     pub meter: Meter,
+    /// Bytes per second for each scrub pass, if the stored bytes need more than `objects.scrub-rate`.
+    pub scrub_rate: AtomicU64,
 }
 
 impl Work {

@@ -163,11 +163,13 @@ impl Driver<'_> {
         let (began, mut is_whole) = (Instant::now(), true);
         self.rolled = began;
         loop {
-            let state = self.points.gateway.cluster.view.read(State::clone);
+            let view = &self.points.gateway.cluster.view;
             let (mut open, mut local) = (Vec::new(), Vec::new());
             pending.retain(|cut| {
-                is_whole &= !cut.lost_a_segment(&state);
-                match cut.pending_in::<AllRules>(&state) {
+                let (has_lost, pending) =
+                    view.read(|state| (cut.lost_a_segment(state), cut.pending_in::<AllRules>(state)));
+                is_whole &= !has_lost;
+                match pending {
                     Some(Pending::Roll) => open.push(PartitionId(cut.partition)),
                     Some(Pending::Offload) => local.push(PartitionId(cut.partition)),
                     None => return false,
@@ -177,7 +179,7 @@ impl Driver<'_> {
             let Some(first) = pending.first() else { return is_whole };
             self.waits_for(format!(
                 "the offload of {}{} (partitions left: {})",
-                name(&state, PartitionId(first.partition)),
+                view.read(|state| name(state, PartitionId(first.partition))),
                 if first.open.is_empty() { "" } else { ", which had an open transaction" },
                 pending.len()
             ));

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::sessions::{CLOSE, OPEN, ShareSession, ShareSessions, authorize};
 use super::{Failure, Key, Leaders, acks, by_topic, fields, lock_timeout_ms};
 use crate::listeners::kafka::connection::{Counted, deadline};
-use crate::listeners::kafka::fetch::take_room;
+use crate::listeners::kafka::fetch_memory::take_room;
 use crate::listeners::kafka::session::{Call, Session};
 
 /// The acquire mode in which `max_records` is strict.

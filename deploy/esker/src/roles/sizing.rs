@@ -1,4 +1,4 @@
-//! Sizes the gateway's caches from the memory and the disk that it runs on. A key that the operator has set is never changed.
+//! Sizes the gateway's budgets from its memory, cores and disk. A key that the operator has set is never changed.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -16,12 +16,27 @@ const SSD_DIR: &str = "gateway.objects.cache.ssd-dir";
 
 /// Fills in the sizes that `settings` show as defaults, and updates `settings` with the values in effect.
 pub fn apply(config: &mut Config, settings: &mut [SettingInfo]) {
-    if let Some(memory) = memory_limit(|path| std::fs::read_to_string(path).unwrap_or_default()) {
-        size_memory(config, settings, memory);
+    let found = || memory_limit(|path| std::fs::read_to_string(path).unwrap_or_default());
+    if let Some(memory) = Some(config.memory_limit.0).filter(|limit| *limit > 0).or_else(found) {
+        config.memory_limit = ByteCount((memory / MIB).clamp(128, 1 << 30) * MIB);
+        let limit = config.memory_limit.0;
+        set(settings, "gateway.memory-limit", &mut config.memory_limit, limit);
+        esker_runtime::memory::set_limit(limit);
+        size_memory(config, settings, limit);
+        size_concurrency(config, settings, limit, tokio::runtime::Handle::current().metrics().num_workers() as u64);
     }
     if let Some(disk) = Disk::of(&config.objects.cache.ssd_dir) {
         size_ssd(config, settings, disk);
     }
+    tracing::info!(
+        memory_limit = %config.memory_limit,
+        tail_cache = %config.tail_cache,
+        read_ahead = %config.objects.cache.scan.read_ahead_total,
+        appends = %config.append.total_inflight,
+        offload_concurrency = config.objects.concurrency,
+        bookie_connections = config.append.bookie_connections,
+        "sized the gateway"
+    );
 }
 
 /// Puts the SSD cache into `dir` unless `ssd-dir` is set. A bucket in a local directory needs no second copy on the same machine.
@@ -33,27 +48,56 @@ pub fn default_ssd_dir(config: &mut Config, settings: &mut [SettingInfo], dir: &
     }
 }
 
-/// With 4 GiB of memory these are the static defaults. Together they take about a fifth of it.
+/// With 4 GiB of memory these are the static defaults.
 fn size_memory(config: &mut Config, settings: &mut [SettingInfo], memory: u64) {
     let part = |divisor: u64, min_mib: u64, max_mib: u64| (memory / divisor / MIB).clamp(min_mib, max_mib) * MIB;
-    set(settings, "gateway.tail-cache", &mut config.tail_cache, part(16, 32, 4_096));
+    set(settings, "gateway.tail-cache", &mut config.tail_cache, part(16, 32, u64::MAX));
     let cache = &mut config.objects.cache;
-    set(settings, "gateway.objects.cache.index-memory", &mut cache.index_memory, part(128, 8, 256));
-    set(settings, "gateway.objects.cache.tail.memory", &mut cache.tail.memory, part(32, 8, 1_024));
+    set(settings, "gateway.objects.cache.index-memory", &mut cache.index_memory, part(128, 8, u64::MAX));
+    set(settings, "gateway.objects.cache.tail.memory", &mut cache.tail.memory, part(32, 8, u64::MAX));
     let scan = &mut cache.scan;
-    set(settings, "gateway.objects.cache.scan.memory", &mut scan.memory, part(64, 8, 1_024));
+    set(settings, "gateway.objects.cache.scan.memory", &mut scan.memory, part(64, 8, u64::MAX));
     set(settings, "gateway.objects.cache.scan.write-queue", &mut scan.write_queue, part(128, 16, 128));
-    let total = part(16, 32, 1_024).max(scan.read_ahead.0);
+    let total = part(16, 32, u64::MAX).max(scan.read_ahead.0);
     set(settings, "gateway.objects.cache.scan.read-ahead-total", &mut scan.read_ahead_total, total);
-    let in_flight = part(64, 64, 128).max(scan.read_ahead.0);
+    let in_flight = part(64, 64, 4_096).max(scan.read_ahead.0);
     set(settings, "gateway.objects.cache.scan.fetch-bytes", &mut scan.fetch_bytes, in_flight);
     // A `scan` table that is given in part has the other pool's defaults.
-    let one = (32 * MIB).min(scan.fetch_bytes.0).min(scan.read_ahead_total.0);
+    let one = part(128, 32, 256).min(scan.fetch_bytes.0).min(scan.read_ahead_total.0);
     set(settings, "gateway.objects.cache.scan.read-ahead", &mut scan.read_ahead, one);
-    if let Some(setting) = unset(settings, "gateway.objects.concurrency").filter(|_| memory < 3_072 * MIB) {
-        config.objects.concurrency = 2;
-        setting.value = config.objects.concurrency.to_string();
-    }
+    set(settings, "gateway.objects.clean-memory", &mut config.objects.clean_memory, part(32, 16, 4_096));
+    set(settings, "gateway.read.subscriptions-total", &mut config.read.subscriptions_total, part(32, 16, 16_384));
+    set(settings, "gateway.quic.send-window", &mut config.quic.send_window, part(256, 4, 16));
+    let (append, kafka, buffer) = (&mut config.append, &mut config.kafka, part(16, 32, 16_384));
+    set(settings, "gateway.append.total-inflight", &mut append.total_inflight, buffer.max(append.partition_inflight.0));
+    set(settings, "gateway.kafka.total-inflight", &mut kafka.total_inflight, buffer.max(kafka.request_bytes_max.0));
+    set(settings, "gateway.kafka.total-decoded", &mut kafka.total_decoded, buffer);
+    set(settings, "gateway.kafka.fetch-total", &mut kafka.fetch_total, buffer.max(kafka.fetch_bytes_max.0));
+    set(settings, "gateway.kafka.fetch-sessions-total", &mut kafka.fetch_sessions_total, buffer / 2);
+}
+
+/// With 4 GiB of memory and up to four cores these are the static defaults.
+fn size_concurrency(config: &mut Config, settings: &mut [SettingInfo], memory: u64, cores: u64) {
+    let mut set = |key: &str, field: &mut u32, count: u64| {
+        if let Some(setting) = unset(settings, key) {
+            *field = u32::try_from(count).unwrap_or(u32::MAX);
+            setting.value = field.to_string();
+        }
+        u64::from(*field).max(1)
+    };
+    set("gateway.append.bookie-connections", &mut config.append.bookie_connections, (cores / 3).clamp(1, 16));
+    set("gateway.read.concurrency", &mut config.read.concurrency, (8 * cores).clamp(64, 1_024));
+    let uploads = (memory / (768 * MIB)).clamp(2, cores.clamp(4, 64));
+    let uploads = set("gateway.objects.concurrency", &mut config.objects.concurrency, uploads);
+    let store = &mut config.objects.cache.store;
+    let parts = (memory / 32 / uploads / store.part_bytes.0.max(1)).clamp(4, 16);
+    let parts = set("gateway.objects.cache.store.parts-in-flight", &mut store.parts_in_flight, parts);
+    set(
+        "gateway.objects.cache.store.offload-requests",
+        &mut store.offload_requests,
+        (uploads * parts).clamp(16, 1_024),
+    );
+    set("gateway.objects.cache.store.replay-requests", &mut store.replay_requests, (16 * cores).clamp(64, 1_024));
 }
 
 /// The disk is often shared with a bookie or the operating system, so the default takes little of it.
@@ -165,15 +209,22 @@ mod tests {
         let (mut config, mut settings) = configured(&[]);
         let defaults = config.clone();
         size_memory(&mut config, &mut settings, 4 * GIB);
+        size_concurrency(&mut config, &mut settings, 4 * GIB, 2);
         assert_eq!(config, defaults);
-        for memory in [0, 512 * MIB, 64 * GIB, u64::MAX] {
+        config.kafka.listen = "127.0.0.1:0".to_owned();
+        for (memory, cores) in [(0, 1), (512 * MIB, 64), (u64::MAX, 1_024), (128 * GIB, 32)] {
             size_memory(&mut config, &mut settings, memory);
+            size_concurrency(&mut config, &mut settings, memory, cores);
             assert_eq!(config.validate(), Ok(()), "{memory} bytes");
         }
-        assert_eq!(config.tail_cache.0, 4 * GIB);
+        assert_eq!(
+            (config.tail_cache.0, config.objects.concurrency, config.append.bookie_connections),
+            (8 * GIB, 32, 10)
+        );
 
         let (mut config, mut settings) = configured(&["objects.cache.scan.memory=64MiB"]);
         size_memory(&mut config, &mut settings, GIB);
+        size_concurrency(&mut config, &mut settings, GIB, 16);
         let cache = &config.objects.cache;
         let sizes = [config.tail_cache, cache.tail.memory, cache.scan.memory, cache.scan.read_ahead_total];
         assert_eq!((sizes, config.objects.concurrency), ([64, 32, 64, 64].map(ByteCount::mib), 2));
