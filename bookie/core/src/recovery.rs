@@ -301,6 +301,8 @@ impl<R: Rules> Recovery<R> {
     pub fn no_substitute(&mut self, now: Time) {
         self.substitutes_asked = false;
         self.short_since = Some(now);
+        // A disk that was full may have space again.
+        self.copies.iter_mut().for_each(|copy| copy.refused = false);
         self.forced.no_substitute();
     }
 

@@ -117,7 +117,11 @@ impl Bucket {
         }
         match self.objects.get(name) {
             None => Got::NotFound,
-            Some(stored) if self.damages(rng) => Got::Bytes(damaged(&stored.bytes, rng)),
+            Some(stored) if self.damages(rng) => {
+                let other = damaged(&stored.bytes, rng);
+                // A second flip of the same bit would return the correct bytes, which no verification can detect.
+                Got::Bytes(if stored.sound { other } else { stored.bytes.clone() })
+            }
             Some(stored) => Got::Bytes(stored.bytes.clone()),
         }
     }

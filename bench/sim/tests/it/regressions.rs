@@ -115,12 +115,25 @@ fn a_roll_drops_members_that_have_become_misplaced() {
     assert_clean(&Plan::from_seed(549_760_965_902));
 }
 
+/// A substitute already held the entries that recovery sent, so its position never advanced and the write window stayed full.
+#[test]
+fn recovery_completes_on_a_substitute_that_holds_entries_from_an_earlier_attempt() {
+    assert_clean(&Plan::from_seed(35_432_012_830));
+}
+
+/// A replica rejected a write while its disk was full. There was no substitute, and recovery never tried that replica again.
+#[test]
+fn recovery_retries_a_replica_whose_disk_was_full() {
+    assert_clean(&Plan::from_seed(8_890_421));
+}
+
 #[test]
 fn the_checker_accepts_rare_but_correct_runs() {
     for seed in [
         8_442_392,       // A slow write outlasts the wait for freed segments.
         4_300_055_299,   // A bit flips between a bookie's scan and its first request.
         4_300_015_661,   // A segment's row outlives its deleted records.
+        4_303_705_389,   // An upload and the read that verifies it are both damaged.
         17_187_901_213,  // A handover overtakes the final close.
         17_188_081_187,  // The leader still has the state of its earlier epoch.
         549_763_897_892, // Three zone outages need many events.

@@ -71,13 +71,16 @@ impl Copy {
     }
 
     pub fn progress(&mut self, now: Time, durable: u64) -> bool {
+        // Also without progress: a substitute can hold entries from an earlier attempt, and reports the same position for each.
+        if let Some(write) = &mut self.write {
+            write.window.retain(|entry| entry.header.entry >= durable);
+        }
         if durable <= self.durable {
             return false;
         }
         self.durable = durable;
         self.stalled = false;
         if let Some(write) = &mut self.write {
-            write.window.retain(|entry| entry.header.entry >= durable);
             (write.since, write.resent_at) = (now, now);
         }
         true
