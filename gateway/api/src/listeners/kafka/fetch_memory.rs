@@ -18,7 +18,7 @@ const FREE_BYTES: usize = 16 << 10;
 /// How long a fetch waits for memory at least. Stalled consumers are disconnected within this time.
 const WAIT_MIN: Duration = Duration::from_secs(3);
 
-/// Room for record bytes, less than wanted when it is short. Never waited for: whoever holds it may be slow to read.
+/// Reserves memory for record bytes, less than requested if the budget is short. Does not wait: a slow consumer may hold it.
 pub(super) fn take_room(session: &Session, (any, wanted): (bool, usize)) -> Option<Counted> {
     if !any {
         return None;
