@@ -20,7 +20,7 @@ pub struct State {
     /// Log records that were written for it. Tells which of two states is newer.
     pub changes: u64,
     pub next: Offset,
-    /// When it last had a consumer, in milliseconds since the Unix epoch; up to an hour behind.
+    /// When it last had a consumer, in milliseconds since the Unix epoch; up to an hour behind. No redelivery was scheduled later.
     pub consumed_ms: i64,
     pub unacked: Unacked,
     pub blocked: Blocked,

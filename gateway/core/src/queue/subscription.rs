@@ -78,8 +78,31 @@ impl Subscription {
             read_at: 0,
             log_start: 0,
         };
+        new.rebase(cx);
         new.inherit(cx);
         new
+    }
+
+    /// If the previous leader's clock was ahead, its redeliveries keep their delay instead of their time.
+    fn rebase(&mut self, cx: &Context) {
+        let ahead = self.state.consumed_ms.saturating_sub(cx.clock);
+        if ahead <= 0 {
+            return;
+        }
+        self.state.consumed_ms = cx.clock;
+        let is_delayed = |entry: &Entry| matches!(entry.stage, Stage::Due(at) if at > cx.clock);
+        for mut entry in self.state.unacked.take_if(Span::new(0, Offset::MAX - 1), is_delayed) {
+            if let Stage::Due(at) = &mut entry.stage {
+                *at = at.saturating_sub(ahead).max(cx.clock);
+            }
+            self.state.unacked.put(entry);
+        }
+    }
+
+    /// The stage of a record that is delivered after `delay_ms`. The state notes the clock for [`Self::rebase`].
+    fn due_after(&mut self, cx: &Context, delay_ms: i64) -> Stage {
+        self.state.consumed_ms = self.state.consumed_ms.max(cx.clock);
+        Stage::Due(cx.clock.saturating_add(delay_ms))
     }
 
     /// Leases from the log restart, since the time without a leader is not their holder's fault (S12).

@@ -12,7 +12,7 @@ use esker_gateway_data::storage::partition::{Handle, News};
 use esker_types::error::ErrorInfo;
 use esker_types::{Epoch, ErrorCode, Offset};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{SemaphorePermit, watch};
 use tokio::time::Instant;
 
 use super::dispatcher::{Dispatcher, Mailbox};
@@ -87,13 +87,12 @@ impl Hosted {
         let (mut sent_before, mut warned) = (false, Instant::now());
         // Without its plan the state topic is deleted.
         while let Some(news) = self.until_ready().await.filter(|_| self.plan.has_changed().is_ok()) {
-            let permit = shared.loads.acquire().await;
+            let Ok(permit) = shared.loads.acquire().await else { return };
             if self.log.news() != news {
                 continue;
             }
             // Boxed, so that the tasks of loaded partitions stay small.
-            let loaded = Box::pin(self.load(&shared.gateway, news, sent_before)).await;
-            drop(permit);
+            let loaded = Box::pin(self.load(&shared.gateway, news, sent_before, permit)).await;
             let error = match loaded {
                 Ok(machine) => {
                     shared.metrics.loads.inc();
@@ -136,9 +135,17 @@ impl Hosted {
         }
     }
 
-    async fn load(&self, gateway: &Arc<Gateway>, news: News, sent_before: bool) -> Result<QueueMachine, LoadError> {
+    async fn load(
+        &self,
+        gateway: &Arc<Gateway>,
+        news: News,
+        sent_before: bool,
+        permit: SemaphorePermit<'_>,
+    ) -> Result<QueueMachine, LoadError> {
         let mut machine = QueueMachine::new(gateway.config.retention.queue_limits());
         read_log(&mut machine, "subscriptions", gateway, &self.log, news, sent_before).await?;
+        // A bucket that hangs must not delay the partitions that do not need it.
+        drop(permit);
         // A restored log never ends at 0, so a new subscription does not depend on the bucket.
         if machine.needs_copy() && news.high_watermark > 0 {
             let restored = backup::restore(gateway, self.log.id, &mut machine).await;

@@ -134,12 +134,13 @@ impl Subscription {
             self.hold_key(cx, &entry);
             return self.state.unacked.put(entry.rejected(cause, None));
         }
-        let due = cx.clock.saturating_add(delay_ms.unwrap_or_else(|| self.settings.backoff(entry.count)));
-        self.state.unacked.put(Entry { stage: Stage::Due(due), ..entry });
+        let stage = self.due_after(cx, delay_ms.unwrap_or_else(|| self.settings.backoff(entry.count)));
+        self.state.unacked.put(Entry { stage, ..entry });
     }
 
     fn release(&mut self, cx: &Context, entry: Entry) {
-        self.state.unacked.put(Entry { count: entry.count.saturating_sub(1), stage: Stage::Due(cx.clock), ..entry });
+        let stage = self.due_after(cx, 0);
+        self.state.unacked.put(Entry { count: entry.count.saturating_sub(1), stage, ..entry });
     }
 
     /// Ends the leases that follow `entry` on its key, without counting those deliveries (S7).

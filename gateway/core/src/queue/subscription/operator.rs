@@ -59,7 +59,8 @@ impl Subscription {
             return Err(Refusal::Full(cx.limits.redriven));
         }
         for span in holes {
-            self.state.unacked.put(Entry { span, count: 0, key: None, stage: Stage::Due(cx.clock) });
+            let stage = self.due_after(cx, 0);
+            self.state.unacked.put(Entry { span, count: 0, key: None, stage });
         }
         self.state.request_write(Write::Now);
         Ok(Response::Redriven { records, gone })

@@ -104,6 +104,31 @@ fn backoff_doubles_and_the_delivery_limit_makes_a_dead_letter() {
 }
 
 #[test]
+fn a_redelivery_keeps_its_delay_after_a_leader_whose_clock_was_ahead() {
+    for ahead_ms in [5_000, 1_800_000, 3 * 3_600_000] {
+        let mut desk = Desk::subscription(native());
+        desk.produce([(None, "nacked", Vec::new()), (None, "released", Vec::new())]);
+        desk.now = ahead_ms;
+        desk.reload();
+        desk.join("a", 1, 2);
+        assert_eq!(desk.pushed(), [pushed("a", 0, 1, 1)]);
+        desk.ack("a", false, &[(0, 0, NACK), (1, 1, Verdict::Release)]).unwrap();
+
+        desk.now = 0;
+        desk.reload();
+        desk.join("b", 2, 10);
+        assert_eq!(desk.pushed(), [pushed("b", 1, 1, 1)], "{ahead_ms} ms ahead");
+        desk.ack("b", false, &[(1, 1, Verdict::Accept)]).unwrap();
+        desk.reload();
+        desk.join("b", 3, 10);
+        desk.sleep(999);
+        assert!(desk.pushed().is_empty(), "the correction applies once");
+        desk.sleep(1);
+        assert_eq!(desk.pushed(), [pushed("b", 0, 0, 2)]);
+    }
+}
+
+#[test]
 fn a_dead_letter_that_the_target_refuses_waits_and_spares_the_others() {
     let mut desk = Desk::subscription(native());
     desk.produce(["one", "poison", "three"].map(|value| (Some("k"), value, Vec::new())));
