@@ -86,6 +86,9 @@ pub struct ReadConfig {
     pub max_bytes: ByteCount,
     /// Memory for the indexes of closed journal files.
     pub index_cache: ByteCount,
+    /// Memory for the newest journal writes, which bypass the page cache. It is used only while reads are that close to the end
+    /// of the journal. 0 disables it.
+    pub tail_cache: ByteCount,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -155,7 +158,12 @@ impl Default for DiskConfig {
 
 impl Default for ReadConfig {
     fn default() -> Self {
-        Self { concurrency: 16, max_bytes: ByteCount::mib(4), index_cache: ByteCount::mib(64) }
+        Self {
+            concurrency: 16,
+            max_bytes: ByteCount::mib(4),
+            index_cache: ByteCount::mib(64),
+            tail_cache: ByteCount::mib(64),
+        }
     }
 }
 

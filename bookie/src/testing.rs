@@ -112,6 +112,7 @@ pub fn config(dir: &Path) -> JournalConfig {
         group_wait: Duration::from_millis(4),
         reads_max: 4,
         index_cache: 1 << 20,
+        tail_cache: 1 << 20,
     }
 }
 

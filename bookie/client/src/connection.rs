@@ -17,6 +17,9 @@ use tokio::sync::Notify;
 
 use crate::client::{BookieEvent, Inner};
 
+/// A link with this much queued takes no [repeats](Add::is_repeat).
+const CONGESTED_BYTES: usize = 256 << 10;
+
 pub(crate) struct AddConnection {
     shared: Arc<Shared>,
 }
@@ -76,7 +79,11 @@ impl AddConnection {
             let mut queue = self.shared.queue.lock();
             queue.instances.insert(add.member.instance);
             let Some(link) = &queue.link else { return };
-            if queue.pumping || !queue.overflow.is_empty() {
+            let has_overflow = queue.pumping || !queue.overflow.is_empty();
+            if add.is_repeat && (has_overflow || link.queued_bytes() >= CONGESTED_BYTES) {
+                return;
+            }
+            if has_overflow {
                 self.shared.overflow(&mut queue, to_frame(add));
                 return;
             }

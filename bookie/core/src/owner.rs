@@ -343,8 +343,7 @@ impl<R: Rules> Owner<R> {
             }
             let replica = &mut self.replicas[index];
             if now.since(replica.resent_at.unwrap_or(since)) >= timeout / 2 {
-                (replica.resent_at, replica.rewound_to) = (Some(now), None);
-                replica.rewind(replica.durable);
+                replica.repeat(now);
             }
         }
         self.check_quorum(now);
@@ -472,6 +471,7 @@ impl<R: Rules> Owner<R> {
                     req_epoch: self.req_epoch,
                     lac: self.lac,
                     recovery: false,
+                    is_repeat: replica.next < replica.late_below,
                     entry: entry.clone(),
                 }));
                 replica.next += 1;

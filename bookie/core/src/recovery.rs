@@ -540,5 +540,5 @@ fn sources(copies: &[Copy], needs: u64, except: Option<Member>) -> Vec<Member> {
 
 fn add(spec: &SegmentSpec, req_epoch: Epoch, member: Member, entry: Entry) -> Add {
     // The LAC that a recoverer knows for sure is not worth sending: the Roll tells all.
-    Add { member, segment: spec.segment, req_epoch, lac: 0, recovery: true, entry }
+    Add { member, segment: spec.segment, req_epoch, lac: 0, recovery: true, is_repeat: false, entry }
 }

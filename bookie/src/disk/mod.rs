@@ -2,13 +2,16 @@
 //! with fsync at every step, and the hooks by which tests make a disk fail.
 
 mod aligned;
+mod buffers;
 mod demand;
 pub mod dir;
 mod fault;
 mod file;
 mod files;
 mod hooks;
+mod newest;
 mod recent;
+mod rereads;
 mod space;
 
 pub use aligned::{AlignedBuf, PAGE};

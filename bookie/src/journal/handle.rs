@@ -52,6 +52,8 @@ pub struct JournalConfig {
     pub reads_max: usize,
     /// Bytes of footers kept in memory.
     pub index_cache: usize,
+    /// Bytes of the newest writes kept in memory.
+    pub tail_cache: usize,
 }
 
 /// The disk failed; the process must end.
@@ -122,7 +124,7 @@ pub struct Journal {
 
 impl Journal {
     /// Starts the thread over a state fresh from [`BookieState::boot`]. Must be called inside a tokio runtime, on which
-    /// reads will run. `spares` are files left over in the directory.
+    /// repeated entries are compared. `spares` are files left over in the directory.
     pub fn start(
         config: JournalConfig,
         state: BookieState<AllRules>,
@@ -135,7 +137,7 @@ impl Journal {
         let shared = Arc::new(Shared {
             queue: Queue::new(config.queue_bytes, metrics.clone()),
             state: Mutex::new(state),
-            files: JournalFiles::for_serving(&config.dir, config.index_cache),
+            files: JournalFiles::for_journal(&config.dir, config.direct, config.index_cache, config.tail_cache),
             metrics: metrics.clone(),
             killed: AtomicBool::new(false),
             superblock,
@@ -163,7 +165,7 @@ impl Journal {
         let worker = Worker {
             shared: shared.clone(),
             space: space.clone(),
-            output: Output::new(space.clone(), hooks, metrics, config.group_bytes),
+            output: Output::new(space.clone(), hooks, metrics, shared.files.clone(), config.group_bytes),
             group_bytes: config.group_bytes,
             idle_epilogue: config.idle_epilogue,
             group_wait: GroupWait::new(config.group_wait, Instant::now()),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use esker_bookie_core::journal::FileId;
 use esker_bookie_core::journal::block::BlockWrite;
 
-use crate::disk::{AlignedBuf, DiskFile, DiskHooks, Fault, NoSpace, Space};
+use crate::disk::{AlignedBuf, DiskFile, DiskHooks, Fault, JournalFiles, NoSpace, Space};
 use crate::metrics::Metrics;
 use crate::reminder::Reminder;
 
@@ -20,6 +20,7 @@ pub struct Output {
     space: Arc<Space>,
     hooks: Arc<dyn DiskHooks>,
     metrics: Metrics,
+    served: JournalFiles,
     /// Files that are ready, oldest first: the one being written and the next.
     files: VecDeque<(FileId, DiskFile)>,
     buffer: AlignedBuf,
@@ -28,11 +29,18 @@ pub struct Output {
 
 impl Output {
     /// `group_bytes`: what one write holds as a rule; a larger block gets a larger buffer.
-    pub fn new(space: Arc<Space>, hooks: Arc<dyn DiskHooks>, metrics: Metrics, group_bytes: usize) -> Self {
+    pub fn new(
+        space: Arc<Space>,
+        hooks: Arc<dyn DiskHooks>,
+        metrics: Metrics,
+        served: JournalFiles,
+        group_bytes: usize,
+    ) -> Self {
         Self {
             space,
             hooks,
             metrics,
+            served,
             files: VecDeque::new(),
             buffer: AlignedBuf::new(group_bytes),
             reminder: Reminder::default(),
@@ -89,6 +97,7 @@ impl Output {
         }
         self.reminder.over();
         self.metrics.group_written(len as u64, began.elapsed());
+        self.served.on_write(id, offset, out);
         Ok(())
     }
 }

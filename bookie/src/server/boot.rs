@@ -170,6 +170,7 @@ pub(super) async fn open_journal(
         group_wait: config.journal.group_wait.0,
         reads_max: config.read.concurrency as usize,
         index_cache: config.read.index_cache.as_usize(),
+        tail_cache: config.read.tail_cache.as_usize(),
     };
     let journal = Journal::start(journal_config, state, superblock, spares, hooks, metrics)
         .map_err(|error| StartError::io(config, error))?;

@@ -160,6 +160,11 @@ impl FrameSender {
         self.state.closed.is_cancelled()
     }
 
+    /// The bytes that are not written to the socket yet.
+    pub fn queued_bytes(&self) -> usize {
+        (self.budget.bytes_max as usize).saturating_sub(self.budget.bytes.available_permits())
+    }
+
     /// Closes the link. What is queued is still written, within a second.
     pub fn close(&self) {
         self.state.close("closed by this side");

@@ -126,7 +126,15 @@ fn entry(number: u64) -> Entry {
 }
 
 fn add(id: u64, number: u64) -> Add {
-    Add { member: member(id), segment: SEGMENT, req_epoch: EPOCH, lac: 0, recovery: false, entry: entry(number) }
+    Add {
+        member: member(id),
+        segment: SEGMENT,
+        req_epoch: EPOCH,
+        lac: 0,
+        recovery: false,
+        is_repeat: false,
+        entry: entry(number),
+    }
 }
 
 #[tokio::test]
@@ -233,4 +241,23 @@ async fn a_bookie_that_does_not_read_costs_a_bounded_queue() {
     bookie.release();
     world.link(1, true).await;
     assert!(bookie.received() < 150, "some were dropped, and the owner was asked to send again");
+}
+
+#[tokio::test]
+async fn only_a_congested_link_drops_repeats() {
+    let mut world = World::new();
+    let bookie = world.bookie(1).await;
+    world.client.add(&add(1, 0));
+    world.link(1, true).await;
+    world.client.add(&Add { is_repeat: true, ..add(1, 0) });
+    world.durable(1, 1).await;
+    let payload = vec![1u8; 1 << 20];
+    let header = EntryHeader { len: payload.len() as u32, payload_crc: checksum::crc32c(&payload), ..entry(1).header };
+    // The test has one thread, so nothing is sent between these calls.
+    for is_repeat in [false, true, true] {
+        world.client.add(&Add { is_repeat, entry: Entry::assemble(header, &payload), ..add(1, 1) });
+    }
+    world.client.add(&add(1, 2));
+    world.durable(1, 3).await;
+    assert_eq!(bookie.received(), 3);
 }

@@ -123,7 +123,7 @@ impl Fetch {
             if !is_sparse(&run) {
                 add(file, run.offset..run.offset + u64::from(run.block_len));
             } else if let Ok(head) =
-                BlockHead::decode(&Block::open(storage, file, run).bytes, self.ids, file, run.offset)
+                BlockHead::decode(&Block::open(storage, file, run, false).bytes, self.ids, file, run.offset)
             {
                 for placed in head.placed(self.segment, self.from..to).values() {
                     add(file, run.offset + placed.range.start as u64..run.offset + placed.range.end as u64);
@@ -189,9 +189,13 @@ impl Fetch {
         if !out.entries.is_empty() && out.bytes >= self.max_bytes {
             return false;
         }
-        let mut block = Block::open(storage, part.file, part.run);
-        let head = BlockHead::decode(&block.bytes, self.ids, part.file, part.run.offset).ok();
-        let placed = head.map(|head| head.placed(self.segment, out.next..part.to)).unwrap_or_default();
+        let Part { file, run, to } = *part;
+        let takes_run = (out.next, to) == (run.first, run.end()) && out.bytes + u64::from(run.bytes) <= self.max_bytes;
+        let fills_block = run.block_len.saturating_sub(run.bytes) as usize <= GAP_BYTES.max(run.bytes as usize / 4);
+        let is_whole = run.block_len as usize <= WHOLE_BYTES || (takes_run && fills_block);
+        let mut block = Block::open(storage, file, run, is_whole);
+        let placed = BlockHead::locate(&block.bytes, (self.ids, file, run.offset), self.segment, out.next..to)
+            .unwrap_or_default();
         while out.next < part.to {
             if !out.entries.is_empty() && out.bytes >= self.max_bytes {
                 return false;
@@ -227,12 +231,12 @@ struct Block<'a, S: ?Sized> {
 }
 
 impl<'a, S: ReadAt + ?Sized> Block<'a, S> {
-    /// With all of it in memory, or its head alone if most of it belongs to other segments: one of a thousand partitions
+    /// With all of it in memory, or only its head: one of a thousand partitions
     /// must not cost the disk what all of them cost. What can't be read does not verify.
-    fn open(storage: &'a S, file: FileId, run: Run) -> Self {
+    fn open(storage: &'a S, file: FileId, run: Run, is_whole: bool) -> Self {
         let len = run.block_len as usize;
         let mut block = Self { storage, file, offset: run.offset, from: 0, bytes: Bytes::new() };
-        block.read(0..if is_sparse(&run) { HEAD_READ } else { len });
+        block.read(0..if is_whole { len } else { HEAD_READ });
         if let Ok((_, head_len)) = BlockHead::peek(&block.bytes)
             && head_len > block.bytes.len()
         {

@@ -69,6 +69,19 @@ fn one_of_many_in_a_block_costs_its_own_bytes() {
 }
 
 #[test]
+fn a_short_read_of_a_large_block_costs_its_own_bytes() {
+    const LEN: usize = 64 << 10;
+    let (mut node, segment) = (node(), seg(1, 1));
+    (0..40).for_each(|entry| give(&mut node, segment, entry, sized(segment, entry, LEN)));
+    node.pump();
+    for (from, max_bytes) in [(0, 1), (20, 1), (39, u32::MAX)] {
+        let (entries, _, read) = fetch(&node, segment, from, max_bytes);
+        assert_eq!(entries, [sized(segment, from, LEN)]);
+        assert!(read < 2 * LEN, "{read} bytes were read for entry {from}");
+    }
+}
+
+#[test]
 fn bytes_that_do_not_verify_are_damage_of_that_entry_alone() {
     let mut node = node();
     let (one, other) = (seg(1, 1), seg(2, 1));

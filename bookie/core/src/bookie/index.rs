@@ -22,7 +22,8 @@ pub(super) struct FilePlace {
 /// All places of a segment by file seq.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
-    files: BTreeMap<u64, FilePlace>,
+    /// Boxed: most segments are in one file, and a node has room for eleven.
+    files: BTreeMap<u64, Box<FilePlace>>,
     /// After the last entry held. With it, an append does not search the files.
     end: EntryId,
 }
@@ -121,7 +122,7 @@ impl Index {
     }
 
     pub fn places(&self) -> impl Iterator<Item = (u64, &FilePlace)> {
-        self.files.iter().map(|(file, place)| (*file, place))
+        self.files.iter().map(|(file, place)| (*file, &**place))
     }
 
     /// The files of `sorted` hold the same entries as before, in other blocks.
@@ -139,7 +140,7 @@ impl Index {
             let runs = place.runs.as_ref().map_or(0, Vec::len);
             96 + place.ranges.len() * size_of::<(EntryId, EntryId)>() + runs * size_of::<Run>()
         };
-        self.files.values().map(place).sum()
+        self.files.values().map(Box::as_ref).map(place).sum()
     }
 
     /// The file has a footer now: the exact runs are forgotten.

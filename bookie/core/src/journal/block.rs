@@ -230,6 +230,35 @@ impl BlockHead {
 
     /// Parses and verifies a head that begins at `offset` of `file`. The payload is not looked at.
     pub fn decode(bytes: &[u8], ids: JournalIds, file: FileId, offset: u64) -> Result<Self, BlockFault> {
+        let mut items = Vec::with_capacity(Self::peek(bytes)?.1.min(bytes.len()).saturating_sub(HEAD_LEN) / ITEM_LEN);
+        let head = Self::visit(bytes, ids, file, offset, |item, _| items.push(item))?;
+        Ok(Self { items, ..head })
+    }
+
+    /// [`BlockHead::decode`] and [`BlockHead::placed`] without the memory for the items of other segments.
+    pub fn locate(
+        bytes: &[u8],
+        (ids, file, offset): (JournalIds, FileId, u64),
+        segment: SegmentId,
+        entries: Range<EntryId>,
+    ) -> Result<BTreeMap<EntryId, Placed>, BlockFault> {
+        let mut placed = BTreeMap::new();
+        Self::visit(bytes, ids, file, offset, |item, at| {
+            if let Some(entry) = item.entry().filter(|entry| item.segment == segment && entries.contains(entry)) {
+                placed.insert(entry, Placed { range: at..at + item.len as usize, crc: item.crc });
+            }
+        })?;
+        Ok(placed)
+    }
+
+    /// The head without its items. `each` gets those, with the positions of their payloads in the block.
+    fn visit(
+        bytes: &[u8],
+        ids: JournalIds,
+        file: FileId,
+        offset: u64,
+        mut each: impl FnMut(Item, usize),
+    ) -> Result<Self, BlockFault> {
         let (_, head_len) = Self::peek(bytes)?;
         let head = bytes.get(..head_len).ok_or(BlockFault::Truncated)?;
         let head_crc = u32_at(head, 108);
@@ -250,9 +279,12 @@ impl BlockHead {
             _ => return Err(BlockFault::Head),
         };
         let (chunks, _) = head[HEAD_LEN..].as_chunks::<ITEM_LEN>();
-        let items: Vec<Item> = chunks.iter().map(Item::read).collect::<Option<_>>().ok_or(BlockFault::Head)?;
-        let payload_len = u32_at(head, 88);
-        let listed: u64 = items.iter().map(|item| u64::from(item.len)).sum();
+        let (payload_len, mut listed) = (u32_at(head, 88), 0u64);
+        for raw in chunks {
+            let (item, at) = (Item::read(raw).ok_or(BlockFault::Head)?, head_len + listed as usize);
+            listed += u64::from(item.len);
+            each(item, at);
+        }
         let lsn = u64_at(head, 64);
         if (kind == BlockKind::Group && listed != u64::from(payload_len)) || lsn < offset || lsn > LSN_MAX {
             return Err(BlockFault::Head);
@@ -267,7 +299,7 @@ impl BlockHead {
             prev_crc: u32_at(head, 80),
             payload_len,
             payload_crc: u32_at(head, 92),
-            items,
+            items: Vec::new(),
             head_crc,
         })
     }

@@ -13,6 +13,8 @@ pub struct Add {
     pub lac: u64,
     /// Written by a recoverer: taken also by read-only members and by members outside the segment's own set.
     pub recovery: bool,
+    /// It was sent before and its response is late. A congested connection drops it: the original is probably still queued.
+    pub is_repeat: bool,
     pub entry: Entry,
 }
 

@@ -27,6 +27,8 @@ pub(super) struct Replica {
     pub resent_at: Option<Time>,
     /// Where the last GAP sent us back to; further GAPs from there are echoes of the same hole.
     pub rewound_to: Option<u64>,
+    /// Entries below this are sent again only because their response is late.
+    pub late_below: u64,
 }
 
 impl Replica {
@@ -41,6 +43,7 @@ impl Replica {
             waiting_since: None,
             resent_at: None,
             rewound_to: None,
+            late_below: 0,
         }
     }
 
@@ -69,6 +72,12 @@ impl Replica {
     /// Sends again from `to` on.
     pub fn rewind(&mut self, to: u64) {
         debug_assert!(to <= self.next);
-        self.next = to;
+        (self.next, self.late_below) = (to, 0);
+    }
+
+    /// Sends the entries in flight again, although nothing shows that they were lost.
+    pub fn repeat(&mut self, now: Time) {
+        (self.resent_at, self.rewound_to) = (Some(now), None);
+        self.late_below = std::mem::replace(&mut self.next, self.durable);
     }
 }

@@ -290,3 +290,19 @@ fn one_broken_connection_costs_nothing_while_the_others_ack() {
     owner.on_link(at(1_030), member(3).instance, true);
     assert_eq!(owner.suspects(at(1_040)).count(), 0, "good enough for the next segment");
 }
+
+#[test]
+fn only_a_timeout_marks_entries_as_repeats() {
+    let repeats = |owner: &mut Owner<AllRules>| -> Vec<bool> {
+        let sent = |effect| if let OwnerEffect::Send(add) = effect { Some(add.is_repeat) } else { None };
+        std::iter::from_fn(|| owner.poll()).filter_map(sent).collect()
+    };
+    let mut owner = owner(1, 1);
+    append(&mut owner, at(0), 2);
+    assert_eq!(repeats(&mut owner), [false; 2]);
+    owner.tick(at(500));
+    append(&mut owner, at(500), 1);
+    assert_eq!(repeats(&mut owner), [true, true, false]);
+    owner.on_link(at(501), member(1).instance, true);
+    assert_eq!(repeats(&mut owner), [false; 3]);
+}
