@@ -65,6 +65,7 @@ impl ObjectsPlan {
             decided_upto: i64::MAX,
             fold_segments: self.fold_segments,
             fold_age_ms: 4 * unit,
+            quiet_fold_age_ms: 4 * unit,
             local_retention_ms: self.local_retention_ms,
             // Some of those that would stay on bookies for ever go at once: disks fill up.
             evict_below: if self.local_retention_ms.is_none() && self.fold_segments == 1 { u64::MAX } else { 0 },

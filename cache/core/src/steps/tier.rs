@@ -12,6 +12,8 @@ use crate::object::SegmentFacts;
 
 /// Graves that one [`Step::Empty`] takes at most.
 pub const EMPTY_MAX: usize = 256;
+/// See [`Policy::quiet_fold_age_ms`].
+const QUIET_SEGMENTS: usize = 8;
 
 /// What the topic and the cluster ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +26,8 @@ pub struct Policy {
     pub fold_segments: usize,
     /// Age of the oldest segment at which fewer are folded too, ms.
     pub fold_age_ms: i64,
+    /// The same for fewer than `QUIET_SEGMENTS`, whose rows cost less than the requests of a fold.
+    pub quiet_fold_age_ms: i64,
     /// How long bookies keep a segment that is safe in the bucket, ms after it was closed. None: for ever.
     pub local_retention_ms: Option<i64>,
     /// Copies of segments with n below this go whatever local retention says, because disks fill up; 0: none.
@@ -293,7 +297,8 @@ impl<R: Rules> Tier<R> {
         let settled = |row: &&Arc<ClosedSegment>| row.object.is_some() || row.end_offset <= record.kept_from();
         let rows: Vec<&Arc<ClosedSegment>> =
             info.chain.iter().filter(|row| row.segment.n > record.folded_to()).take_while(settled).collect();
-        let old_enough = rows.first().is_some_and(|row| wall.0.saturating_sub(row.closed.0) >= policy.fold_age_ms);
+        let age_ms = if rows.len() < QUIET_SEGMENTS { policy.quiet_fold_age_ms } else { policy.fold_age_ms };
+        let old_enough = rows.first().is_some_and(|row| wall.0.saturating_sub(row.closed.0) >= age_ms);
         // Those without an object are forgotten by the deletion of records.
         let any = rows.iter().any(|row| row.object.is_some());
         let fold_due = any && (rows.len() >= policy.fold_segments || old_enough);
@@ -344,7 +349,9 @@ impl<R: Rules> Tier<R> {
     /// it would bury the one before.
     fn tidy_due(&self, wall: WallMs, policy: &Policy) -> bool {
         let since = self.emptied_at.map_or(0, |at| wall.0.saturating_sub(at.0));
-        self.emptied.len() > 1 && since >= policy.fold_age_ms
+        // After a full step more graves are waiting.
+        let age_ms = if self.emptied.len() < EMPTY_MAX { policy.quiet_fold_age_ms } else { policy.fold_age_ms };
+        self.emptied.len() > 1 && since >= age_ms
     }
 
     /// The newest closed segment stays: recovery falls back to it while the open one is empty.

@@ -63,6 +63,7 @@ fn policy() -> Policy {
         decided_upto: i64::MAX,
         fold_segments: 3,
         fold_age_ms: 2_000,
+        quiet_fold_age_ms: 2_000,
         local_retention_ms: Some(200),
         evict_below: 0,
         retention_ms: None,

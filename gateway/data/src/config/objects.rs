@@ -44,6 +44,9 @@ pub struct ObjectsConfig {
     /// Age at which offloaded segments move from the metadata to a manifest page, even if there are fewer than
     /// `fold-segments`.
     pub fold_age: Interval,
+    /// The same for a partition with fewer than 8 such segments. A higher value saves bucket requests, needs more metadata and
+    /// delays erasure. 0 (default): 8h, or `fold-age` if that or `sweep-age` is below its default.
+    pub quiet_fold_age: Interval,
     /// How long replaced manifest pages and expired objects are kept before deletion. Must exceed the longest read.
     pub grave_grace: Interval,
     /// Interval between retention checks of the bucket.
@@ -84,6 +87,9 @@ pub struct ObjectsConfig {
     pub cache: esker_cache::Config,
 }
 
+const FOLD_AGE: Interval = Interval::secs(3_600);
+const QUIET_FOLD_AGE: Interval = Interval::secs(8 * 3_600);
+const SWEEP_AGE: Interval = Interval::secs(86_400);
 const SCRUB_RATE_MIN: ByteCount = ByteCount::kib(64);
 
 /// Less would make many passes of each.
@@ -105,10 +111,11 @@ impl Default for ObjectsConfig {
             share_wait: Interval::secs(30),
             share_bytes: ByteCount::mib(64),
             fold_segments: 64,
-            fold_age: Interval::secs(3_600),
+            fold_age: FOLD_AGE,
+            quiet_fold_age: Interval::secs(0),
             grave_grace: Interval::secs(3_600),
             retention_interval: Interval::secs(60),
-            sweep_age: Interval::secs(86_400),
+            sweep_age: SWEEP_AGE,
             sweep_age_min: Interval::secs(3_600),
             sweep_interval: Interval::secs(6 * 3_600),
             scrub_interval: Interval::secs(86_400),
@@ -133,6 +140,12 @@ impl ObjectsConfig {
     pub fn credentials_key(&self) -> Result<Option<CredentialsKey>, String> {
         let path = Some(self.credentials_key_file.as_path()).filter(|path| !path.as_os_str().is_empty());
         path.map(CredentialsKey::read).transpose().map_err(|reason| format!("objects.credentials-key-file: {reason}"))
+    }
+
+    /// The default does not extend an erasure deadline that the operator has shortened.
+    pub fn effective_quiet_fold_age(&self) -> Interval {
+        let is_default = self.quiet_fold_age.0.is_zero() && self.fold_age >= FOLD_AGE && self.sweep_age >= SWEEP_AGE;
+        self.fold_age.max(if is_default { QUIET_FOLD_AGE } else { self.quiet_fold_age })
     }
 
     pub fn evict_marks(&self) -> EvictMarks {
@@ -192,5 +205,21 @@ impl ObjectsConfig {
             ));
         }
         self.cache.validate().map_err(|reason| format!("objects.cache.{reason}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quiet_partitions_wait_only_if_no_deadline_was_shortened() {
+        for (minutes, expected) in
+            [([60, 0, 1_440], 480), ([5, 0, 1_440], 5), ([60, 0, 60], 60), ([5, 20, 60], 20), ([600, 0, 1_440], 600)]
+        {
+            let [fold_age, quiet_fold_age, sweep_age] = minutes.map(|minutes| Interval::secs(60 * minutes));
+            let config = ObjectsConfig { fold_age, quiet_fold_age, sweep_age, ..ObjectsConfig::default() };
+            assert_eq!(config.effective_quiet_fold_age(), Interval::secs(60 * expected), "{minutes:?}");
+        }
     }
 }

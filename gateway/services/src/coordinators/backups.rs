@@ -30,7 +30,7 @@ impl Keep {
 
 /// Writes a backup, then deletes older ones.
 pub async fn write(gateway: &Gateway, bucket: &Bucket, name: CopyName, bytes: Bytes, keep: Keep) -> Result<(), String> {
-    bucket.ours(gateway.cluster.incarnation(), gateway.cluster.boot).await?;
+    bucket.was_just_ours(gateway.cluster.incarnation(), gateway.cluster.boot).await?;
     let failed = |error: Error| error.to_string();
     bucket.store.put(&name.to_string(), bytes, CLASS).await.map_err(failed)?;
     let listed = bucket.store.list_all(&CopyName::folder(name.partition), CLASS).await.map_err(failed)?;

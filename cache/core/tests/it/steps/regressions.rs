@@ -129,3 +129,31 @@ fn an_object_is_not_committed_for_a_segment_that_was_rewritten_after_its_verific
         assert!(matches!(&step, Some(Step::Verify { facts, .. }) if facts.digest == !verified), "{step:?}");
     }
 }
+
+#[test]
+fn a_quiet_partition_writes_its_manifest_less_often() {
+    const HOUR: i64 = 2_000;
+    let versions = |quiet_fold_age_ms| {
+        let mut world = World::<AllRules>::new(1);
+        world.faults = false;
+        let policy =
+            Policy { fold_segments: 64, fold_age_ms: HOUR, quiet_fold_age_ms, retention_bytes: None, ..policy() };
+        for tick in 0..60 * 100 {
+            if tick % 100 == 0 && tick < 44 * 100 {
+                world.roll();
+            }
+            world.wall += HOUR / 100;
+            let info = world.info();
+            if let Some(step) = world.tier.next(WallMs(world.wall), &info, &policy)
+                && let Some(event) = world.perform(&info, step)
+            {
+                world.tier.on(event);
+            }
+        }
+        let record = world.info().record;
+        assert_eq!(Some(record.folded_to()), record.last.as_ref().map(|last| last.n), "the last few are folded too");
+        record.root_ver()
+    };
+    let (hourly, quiet) = (versions(HOUR), versions(8 * HOUR));
+    assert!(quiet <= 7 && hourly >= 3 * quiet, "{hourly} against {quiet}");
+}

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use esker_cache_core::claim::{Claim, Standing};
 use esker_metadata_client::{MetadataStore, View};
@@ -11,6 +12,9 @@ use esker_types::{BootId, PartitionId};
 use parking_lot::Mutex;
 
 use super::Bucket;
+
+/// How long [`Bucket::was_just_ours`] relies on a check.
+const CHECK_VALID: Duration = Duration::from_secs(1);
 
 /// Compares the bucket with the metadata.
 pub struct Guard {
@@ -27,6 +31,8 @@ struct Found {
     ahead: Option<String>,
     /// Of the last check that reached the bucket.
     standing: Option<Standing>,
+    /// When the last successful check of [`Bucket::was_just_ours`] began.
+    confirmed: Option<Instant>,
 }
 
 impl fmt::Debug for Guard {
@@ -102,6 +108,15 @@ impl Bucket {
                 "{place} lacks this cluster's claim: check objects.url, or run `esker cluster reclaim-bucket`"
             )),
         }
+    }
+
+    /// [`Bucket::ours`] for thousands of small requests in a row, which share one check per second. Not for deleting records.
+    pub async fn was_just_ours(&self, incarnation: u8, by: BootId) -> Result<(), String> {
+        let (now, confirmed) = (Instant::now(), self.guard.found.lock().confirmed);
+        if confirmed.is_some_and(|at| now - at < CHECK_VALID) && self.guard.may_write() {
+            return self.compare().await;
+        }
+        self.ours(incarnation, by).await.inspect(|()| self.guard.found.lock().confirmed = Some(now))
     }
 
     /// Makes this the cluster's bucket, unless it is another cluster's or ahead. Returns the incarnation that held it.

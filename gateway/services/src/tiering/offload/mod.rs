@@ -104,7 +104,7 @@ struct Driver {
     cancel: CancellationToken,
     places: Arc<Semaphore>,
     done: mpsc::Sender<Done>,
-    partitions: HashMap<PartitionId, Progress>,
+    partitions: HashMap<PartitionId, Box<Progress>>,
     /// Whether the segments that wait come before all else at the next look: neither may keep the other out for ever.
     sharing_first: bool,
     /// Finding shared objects takes time for each partition, so it is not repeated before this.
@@ -354,7 +354,8 @@ impl Driver {
             .cluster
             .view
             .read(|state| survey::of(state, session, objects, (evict_below, decided_upto, copied), id))?;
-        let progress = self.partitions.entry(id).or_insert_with(|| Progress::new(Tier::new(info.record.epoch), now));
+        let progress =
+            self.partitions.entry(id).or_insert_with(|| Box::new(Progress::new(Tier::new(info.record.epoch), now)));
         let mut tier = progress.tier.take()?;
         progress.waits = None;
         if tier.epoch() != info.record.epoch {

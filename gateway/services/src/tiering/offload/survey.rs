@@ -50,6 +50,7 @@ pub(super) fn of(
         // Compaction begins where metadata and bookies have let go.
         fold_segments: if compacted { 1 } else { config.fold_segments as usize },
         fold_age_ms: ms(config.fold_age),
+        quiet_fold_age_ms: ms(if compacted { config.fold_age } else { config.effective_quiet_fold_age() }),
         local_retention_ms: if compacted { Some(0) } else { bounded(settings.local_retention_ms) },
         evict_below,
         retention_ms: bounded(settings.retention_ms),
