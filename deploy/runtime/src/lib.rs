@@ -9,6 +9,7 @@ pub mod build;
 pub mod errors;
 pub mod exposition;
 pub mod http;
+pub mod huge_pages;
 pub mod limits;
 pub mod logging;
 pub mod memory;

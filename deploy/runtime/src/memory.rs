@@ -47,14 +47,6 @@ pub fn return_in_background() -> io::Result<()> {
     Ok(())
 }
 
-/// For a process with many small allocations among buffers that come and go: one live allocation keeps a whole huge page resident.
-pub fn avoid_huge_pages() {
-    #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "cannot disable transparent huge pages");
-    }
-}
-
 /// No allocation gives memory back any more.
 #[allow(unsafe_code)]
 fn keep() {

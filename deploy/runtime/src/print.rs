@@ -35,3 +35,13 @@ pub fn fact(text: Arguments<'_>) {
 pub fn tell(text: Arguments<'_>) {
     let _ = std::io::stderr().lock().write_fmt(text);
 }
+
+/// If stdout is a pipe, lets it hold 1 MiB. With the default of 64 KiB, bulk output mostly waits for its reader to be scheduled.
+#[allow(unsafe_code)]
+pub fn enlarge_pipe() {
+    // SAFETY: takes an integer. It fails without effect on other files, and above the user's limit.
+    #[cfg(target_os = "linux")]
+    unsafe {
+        libc::fcntl(libc::STDOUT_FILENO, libc::F_SETPIPE_SZ, 1 << 20);
+    }
+}

@@ -248,6 +248,13 @@ impl Server {
         move || gateway.cluster.ready()
     }
 
+    /// Counts the bytes of records that are produced, consumed or offloaded.
+    pub fn traffic(&self) -> impl Fn() -> u64 + Send + Sync + use<> {
+        let metrics = &self.gateway.telemetry.metrics;
+        let counters = [&metrics.appended_bytes, &metrics.read_bytes, &metrics.offloaded_bytes].map(Clone::clone);
+        move || counters.iter().fold(0u64, |sum, counter| sum.wrapping_add(counter.get()))
+    }
+
     /// For this process's console: issues the proof with which it connects on behalf of a user at an address.
     pub fn address_prover(
         &self,

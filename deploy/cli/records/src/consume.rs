@@ -10,6 +10,7 @@ use esker_client::{Client, Fetched, History, ReadError, Reader, ReaderConfig, St
 use esker_display::record;
 use esker_replay::Bucket;
 use esker_wire::batch::Record;
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -20,6 +21,8 @@ mod subscription;
 
 /// Batches read ahead of the output, all partitions together.
 const AHEAD: usize = 8;
+/// Partitions that are opened at once.
+const OPENS_MAX: usize = 256;
 
 pub async fn run(args: Consume) -> Result<()> {
     let client = connect::connect(&args.connect).await?;
@@ -49,8 +52,11 @@ pub async fn run(args: Consume) -> Result<()> {
     let (to, from) = mpsc::channel(AHEAD);
     let bar = progress(args.to_end);
     let mut readers = JoinSet::new();
-    for partition in partitions {
-        let reader = open(&client, &args, partition, config.clone()).await?;
+    let opening = partitions
+        .into_iter()
+        .map(|partition| open(&client, &args, partition, config.clone()).map_ok(move |reader| (partition, reader)));
+    let mut opened = stream::iter(opening).buffered(OPENS_MAX);
+    while let Some((partition, reader)) = opened.try_next().await? {
         if let (true, Some(next)) = (args.to_end, reader.next_offset()) {
             bar.inc_length((reader.high_watermark() - next).max(0).cast_unsigned());
         }
@@ -106,7 +112,8 @@ async fn pump(mut reader: Reader, partition: u32, to: mpsc::Sender<Item>) {
 }
 
 async fn write_all(args: &Consume, mut from: mpsc::Receiver<Item>, bar: &ProgressBar) -> Result<()> {
-    let mut out = std::io::BufWriter::with_capacity(1 << 20, std::io::stdout().lock());
+    esker_runtime::print::enlarge_pipe();
+    let mut out = std::io::BufWriter::with_capacity(256 << 10, std::io::stdout().lock());
     let mut left = args.max.unwrap_or(u64::MAX);
     'reading: while left > 0 {
         // A live tail must not sit in our buffer while nothing comes.

@@ -13,7 +13,7 @@ use esker_client::native::MirrorChange;
 use esker_display::text;
 use esker_mirror::{Config, Failover, GRANT, Level, Metrics, Mirror, Promote, Promoted, TopicStatus, Verified};
 use esker_runtime::http::Door;
-use esker_runtime::{limits, logging, memory};
+use esker_runtime::{huge_pages, limits, logging};
 use prometheus_client::registry::Registry;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
@@ -112,7 +112,7 @@ async fn serve(clusters: &Clusters, http: Option<&str>) -> Result<()> {
     let config = load(clusters)?;
     logging::start("info");
     limits::raise();
-    memory::avoid_huge_pages();
+    huge_pages::disable();
     let cancel = cancelled_by_signal()?;
     let (mut registry, connected) = (Registry::default(), Arc::new(AtomicBool::new(false)));
     let metrics = Metrics::new(&mut registry);

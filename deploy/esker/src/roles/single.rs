@@ -10,7 +10,7 @@ use esker_runtime::http::{Door, Readiness};
 use esker_runtime::metadata_client::{follow_certificates, links, metadata_store};
 use esker_runtime::node::NodeConfig;
 use esker_runtime::process::{self, until_stopped};
-use esker_runtime::{limits, logging};
+use esker_runtime::{huge_pages, limits, logging};
 use esker_types::Role as NodeRole;
 use esker_types::about::SettingInfo;
 use prometheus_client::registry::Registry;
@@ -46,6 +46,7 @@ pub async fn metadata(configured: Configured<MetadataFile>) -> Result<()> {
     let Configured { file, settings } = configured;
     let recent = logging::start(LOG_FILTER);
     limits::raise();
+    huge_pages::disable();
     let door = Door::open(&file.node.http, "metadata", Box::new(|| Err("reads its log".to_owned())))?;
     let network = links(NodeRole::Metadata, &file.metadata.node_name, &file.node)?;
     Process::new(settings, recent, door.clone()).answer_on(&network);
@@ -93,6 +94,7 @@ pub async fn gateway(configured: Configured<GatewayFile>) -> Result<()> {
     let recent = logging::start("info,openraft=warn,foyer_storage=warn");
     sizing::apply(&mut file.gateway, &mut settings);
     limits::raise();
+    let huge_pages = huge_pages::disable();
     let network = links(NodeRole::Gateway, &file.gateway.node_name, &file.node)?;
     let cancel = CancellationToken::new();
     tokio::spawn(follow_certificates(network.clone(), file.node.clone(), cancel.clone()));
@@ -107,6 +109,7 @@ pub async fn gateway(configured: Configured<GatewayFile>) -> Result<()> {
     let certificates = Certificates::of_node(&file.node).with_gateway(&file.gateway);
     let starting = esker_gateway::Server::start(file.gateway, deps);
     let Some(server) = started(starting, &door, &cancel).await? else { return Ok(()) };
+    tokio::spawn(huge_pages.enable_under_load(server.traffic()));
     if let Some(console) = console {
         console.serve(&server, cancel.clone())?;
     }

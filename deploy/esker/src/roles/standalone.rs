@@ -18,7 +18,7 @@ use esker_net::{Hub, Identity, NetConfig, Network, TlsConfig};
 use esker_runtime::http::{Door, Readiness};
 use esker_runtime::metadata_client::{boot_id, metadata_store, tls};
 use esker_runtime::node::TlsPaths;
-use esker_runtime::{limits, logging, process};
+use esker_runtime::{huge_pages, limits, logging, process};
 use esker_types::about::SettingInfo;
 use esker_types::{BootId, Quorum, Role};
 use prometheus_client::registry::Registry;
@@ -45,6 +45,7 @@ pub async fn standalone(args: Standalone) -> Result<()> {
     let config: StandaloneFile = load(&layers)?;
     let recent = logging::start("warn");
     limits::raise();
+    let huge_pages = huge_pages::disable();
     std::fs::create_dir_all(&args.data).with_context(|| format!("can't create {}", args.data.display()))?;
     let _lock = lock(&args.data)?;
     certificate(&args.data, &args.quic, &config.gateway.quic.advertised)?;
@@ -56,6 +57,7 @@ pub async fn standalone(args: Standalone) -> Result<()> {
     let process = Process::new(settings, recent, door.clone());
     let public_url = console::public_url(&config.gateway.console.public_url)?;
     let roles = Roles::start(&args, config, process).await?;
+    tokio::spawn(huge_pages.enable_under_load(roles.gateway.traffic()));
     let mut banner = vec![format!(
         "esker is ready: clients at {}, health and metrics at http://{}",
         roles.gateway.addresses().quic,

@@ -52,6 +52,8 @@ impl CachedEntry {
 /// See the module. One lock per shard, held for a few map operations and never across an await.
 pub struct TailCache {
     shards: Box<[Mutex<Shard>]>,
+    /// The first age in each shard's `order`, or `u64::MAX`. Written under the shard's lock, so that eviction locks only one.
+    oldest: Box<[AtomicU64]>,
     /// Bytes of batches over all shards; may pass the budget by one entry per shard for a moment.
     used: AtomicUsize,
     budget: usize,
@@ -91,8 +93,9 @@ fn cost(entry: &CachedEntry) -> usize {
 
 impl TailCache {
     pub fn new(budget: usize, shards: usize) -> Self {
+        let oldest = (0..shards.max(1)).map(|_| AtomicU64::new(u64::MAX)).collect();
         let shards = (0..shards.max(1)).map(|_| Mutex::default()).collect();
-        Self { shards, used: AtomicUsize::new(0), budget, next_age: AtomicU64::new(0) }
+        Self { shards, oldest, used: AtomicUsize::new(0), budget, next_age: AtomicU64::new(0) }
     }
 
     /// Adds the next entry of a partition. One that begins below the end of what is held replaces that end (the
@@ -114,6 +117,7 @@ impl TailCache {
             held.push_back((age, entry));
             shard.order.push_back((age, partition));
             shard.drop_stale_ages();
+            self.note_oldest(self.index(partition), &shard);
         }
         self.used.fetch_sub(freed, Ordering::Relaxed);
         while self.used.load(Ordering::Relaxed) > self.budget && self.evict_oldest() {}
@@ -170,16 +174,24 @@ impl TailCache {
     }
 
     fn shard(&self, partition: PartitionId) -> &Mutex<Shard> {
-        &self.shards[(partition.0 % self.shards.len() as u64) as usize]
+        &self.shards[self.index(partition)]
+    }
+
+    fn index(&self, partition: PartitionId) -> usize {
+        (partition.0 % self.shards.len() as u64) as usize
+    }
+
+    fn note_oldest(&self, index: usize, shard: &Shard) {
+        self.oldest[index].store(shard.order.front().map_or(u64::MAX, |(age, _)| *age), Ordering::Relaxed);
     }
 
     /// False when there is nothing left to drop.
     fn evict_oldest(&self) -> bool {
-        let age_of = |shard: &Mutex<Shard>| shard.lock().order.front().map(|(age, _)| *age);
-        let oldest = self.shards.iter().filter_map(|s| age_of(s).map(|age| (age, s))).min_by_key(|(age, _)| *age);
-        let Some((_, shard)) = oldest else { return false };
-        let mut shard = shard.lock();
+        let oldest = self.oldest.iter().map(|age| age.load(Ordering::Relaxed)).zip(0usize..).min();
+        let Some((_, index)) = oldest.filter(|(age, _)| *age < u64::MAX) else { return false };
+        let mut shard = self.shards[index].lock();
         let Some((age, partition)) = shard.order.pop_front() else { return true };
+        self.note_oldest(index, &shard);
         let Some(held) = shard.partitions.get_mut(&partition) else { return true };
         if held.front().is_some_and(|(front, _)| *front == age) {
             let freed = held.pop_front().map_or(0, |(_, gone)| cost(&gone));

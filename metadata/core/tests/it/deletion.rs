@@ -369,3 +369,24 @@ fn ten_thousand_trimming_partitions_add_less_than_three_megabytes() {
     println!("{growth} bytes");
     assert!(growth < 3_000_000);
 }
+
+#[test]
+fn ten_thousand_purged_topics_leave_less_than_200_kilobytes() {
+    let mut w = World::new(3, 1, 1);
+    let before = w.state.accounted_bytes();
+    let mut for_all = |command: &dyn Fn(&State, u64) -> Command| {
+        let commands: Vec<_> = (2..10_002).map(|n| command(&w.state, n)).collect();
+        assert!(w.apply(&commands).results.iter().all(Result::is_ok));
+    };
+    for_all(&|_, n| topic(n, &format!("temporary-{n}"), 4).into());
+    for_all(&|_, n| TrashTopic { topic: topic_id(n), principal: "User:tests".to_owned() }.into());
+    for_all(&|state, n| state.topic(topic_id(n)).unwrap().purge().unwrap().into());
+    let at_first = w.state.accounted_bytes() - before;
+    w.wall += 7 * DAY;
+    for _ in 0..4 {
+        w.ok(ForgetPurged { backed_up: u64::MAX });
+    }
+    let left = w.state.accounted_bytes() - before;
+    println!("{at_first} bytes at first, {left} after a week");
+    assert!(left < 200_000, "{left} bytes");
+}

@@ -214,7 +214,12 @@ impl Shard {
             let query = Query::Partition(PartitionQuery { partition: id });
             let result = match services.store.read(query).await {
                 Ok(Answer::Partition(answer)) => match answer.info {
-                    Some(info) => RecordRead::Info { revision: answer.revision, info },
+                    Some(info) => {
+                        // The partition keeps these rows. If the view has equal ones, both share their memory.
+                        let shared =
+                            services.view.read(|state| state.partition_info(id)).filter(|known| *known == info);
+                        RecordRead::Info { revision: answer.revision, info: shared.unwrap_or(info) }
+                    }
                     None => RecordRead::Gone,
                 },
                 Ok(_) => RecordRead::Failed,
