@@ -5,7 +5,8 @@
 Runs `esker standalone` with default cache settings against `esker-bench s3`. Before each
 replay the broker restarts with an empty cache. Exits with 1 if a target is missed.
 
-With --delays, the first topic is replayed with each delay and without any instead; with --kit, by Kafka's Java consumer too."""
+With --delays, the first topic is replayed with each delay and without any instead; with --kit, by Kafka's Java consumer too.
+With --native, `esker consume` is compared with librdkafka's performance client instead."""
 
 import argparse
 import json
@@ -208,6 +209,31 @@ def measure_delays(rig: Rig) -> list[str]:
     return missed
 
 
+def measure_native(rig: Rig) -> list[str]:
+    options, missed = rig.options, []
+    records = options.megabytes * 1_000_000 // options.record_bytes
+    fill(rig, options.partitions, records)
+
+    def rate(width: int, *command: str) -> float:
+        rig.restart()
+        wait_for("partitions have no leader", lambda: all(map(rig.has_leaders, options.partitions)), bool)
+        began, environment = time.monotonic(), rig.broker.connection | {"LD_LIBRARY_PATH": f"{options.library}/src"}
+        with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment) as client:
+            subprocess.run(["wc", "-c"], stdin=client.stdout, stdout=subprocess.DEVNULL, check=True)
+        assert client.returncode == 0, f"{command[0]} failed with {width} partitions"
+        return float(options.megabytes / (time.monotonic() - began))
+
+    for width in options.partitions:
+        native = [options.esker, "consume", topic(width), "--from=earliest", f"--max={records}"]
+        kafka = [f"{options.library}/examples/rdkafka_performance", "-C", f"-b{rig.kafka}", f"-t{topic(width)}", "-o0", f"-c{records}",
+                 "-Xfetch.queue.backoff.ms=10", *(f"-p{index}" for index in range(width))]
+        pairs = [(round(rate(width, *native)), round(rate(width, *kafka))) for _ in range(options.rounds)]
+        ratio = statistics.median(ours / theirs for ours, theirs in pairs)
+        print(f"{width} partitions: {ratio:.2f}; MB/s of `esker consume` and librdkafka: {pairs}", flush=True)
+        missed += [f"native at {width} partitions"] if ratio < 1 else []
+    return missed
+
+
 def measure(rig: Rig) -> list[str]:
     """Prints the results. Returns the targets that were missed."""
     options, widths = rig.options, rig.options.partitions
@@ -253,13 +279,15 @@ def main() -> None:
     parser.add_argument("--request-mbps", type=int, default=80, help="MB/s of each request, 0 for unlimited (default 80)")
     parser.add_argument("--delays", type=int, nargs="+", metavar="MS", help="times to the first byte to compare with no delay")
     parser.add_argument("--kit", help="with --delays: a directory that kit.sh has filled")
+    parser.add_argument("--native", action="store_true", help="compare `esker consume` with librdkafka")
+    parser.add_argument("--library", required=True, help="librdkafka's directory")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the broker")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="esker-replay-") as directory:
         rig = Rig(options, directory)
         try:
-            missed = measure_delays(rig) if options.delays else measure(rig)
+            missed = measure_delays(rig) if options.delays else measure_native(rig) if options.native else measure(rig)
         finally:
             rig.close()
     if missed:

@@ -140,7 +140,7 @@ def measure(cluster: Cluster, bench: Path, bucket: subprocess.Popen[str]) -> int
         cluster.bookies[0].send(signal.SIGSTOP)
         clients.send([encode(ProduceRequest, produce("local", n, small)) for n in range(PARTITIONS)] * 8, 5)
         for _ in range(40):
-            clients.spawn(bench, "produce", "--topic=local", "--producers=8", "--record-bytes=500000", "--records=160")
+            clients.spawn(bench, "produce", "--topic=local", "--producers=8", "--record-bytes=50000", "--records=1600")
     return max(peaks)
 
 

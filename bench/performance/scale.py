@@ -1,7 +1,8 @@
 """Looks for cliffs: the same traffic over few and over many connections, partitions or groups, with librdkafka.
 
-    bench/performance/run scale target/release/esker [connections partitions groups]
+    bench/performance/run scale target/release/esker [connections partitions franz-go native groups]
 
+`franz-go` (requires Go) and `native` repeat `partitions` with those clients.
 Every run has its own `esker standalone --bookies 3`. Fails if a record is missing."""
 
 import argparse
@@ -10,6 +11,7 @@ import multiprocessing
 import os
 import re
 import resource
+import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -126,6 +128,28 @@ def partitions(program: str, count: int) -> dict[str, Any]:
         return paced(broker, 1, 1, count, 5_000, 12) | drain(broker, count + 60_000) | {"peak_mib": peak_mib(broker)}
 
 
+def printed(*command: str) -> Any:
+    return json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE, timeout=PATIENCE).stdout)
+
+
+def franz(program: str, count: int) -> dict[str, Any]:
+    with serving(program, count) as broker:
+        figures = printed("go-paced", f"-broker={broker.bootstrap_servers}", f"-topic={TOPIC}", f"-partitions={count}")
+        return {**figures, "broker_cpu_s": cpu_seconds(broker), "peak_mib": peak_mib(broker)}
+
+
+def native(program: str, count: int) -> dict[str, Any]:
+    with serving(program, count) as broker:
+        target = [f"--server={broker.servers}", f"--ca={broker.ca}", f"--topic={TOPIC}", "--json"]
+        produced = printed(f"{program}-bench", "produce", *target, "--producers=1", "--rate=5000", "--record-bytes=1000", "--secs=12",
+                           "--warm-up=5", "--round-robin")["produce"]
+        began = time.monotonic()
+        consumed = subprocess.run([program, "consume", TOPIC, "--from=earliest", "--to-end", "--format=raw"], env=broker.connection,
+                                  check=True, stdout=subprocess.PIPE, timeout=PATIENCE).stdout
+        return {"produce": produced, "consume_mb_s": round(len(consumed) / 1e6 / (time.monotonic() - began)),
+                "broker_cpu_s": cpu_seconds(broker), "peak_mib": peak_mib(broker)}
+
+
 def groups(program: str, count: int) -> dict[str, Any]:
     """Every group consumes the same 150 MB; the rate is their sum."""
     with serving(program, 12) as broker:
@@ -136,7 +160,8 @@ def groups(program: str, count: int) -> dict[str, Any]:
         return drain(broker, 150_000, count) | {"peak_mib": peak_mib(broker)}
 
 
-SCENARIOS = {"connections": (connections, [20, 2_000]), "partitions": (partitions, [100, 10_000]), "groups": (groups, [1, 20])}
+SCENARIOS = {"connections": (connections, [20, 2_000]), "partitions": (partitions, [100, 10_000]), "franz-go": (franz, [100, 10_000]),
+             "native": (native, [100, 10_000]), "groups": (groups, [1, 20])}
 
 
 def main() -> None:

@@ -145,6 +145,9 @@ pub struct ProduceArgs {
     pub linger: esker_types::Interval,
     #[arg(long, value_enum, default_value_t = Codec::None)]
     pub compression: Codec,
+    /// Send each record to the next partition, instead of one partition for each producer
+    #[arg(long)]
+    pub round_robin: bool,
     /// Tell where the time of a batch goes. Needs --data
     #[arg(long, requires = "data")]
     pub stages: bool,

@@ -57,6 +57,7 @@ pub async fn produce(args: ProduceArgs) -> Result<()> {
     let plan = producers::Plan {
         topic: args.topic.clone(),
         partitions,
+        round_robin: args.round_robin,
         producers: args.producers,
         record_bytes: args.record_bytes,
         rate: args.rate,

@@ -92,6 +92,7 @@ async fn written(client: &Client, time: Duration) -> Result<f64> {
     let topic = format!("limits-write-{}", std::process::id());
     client.admin().create_topic(&topic, PARTITIONS, &[]).await?;
     let plan = produce::Plan {
+        round_robin: false,
         topic: topic.clone(),
         partitions: PARTITIONS,
         producers: PARTITIONS,

@@ -20,6 +20,8 @@ pub struct Plan {
     pub topic: String,
     /// Producer `i` writes to partition `i` modulo this.
     pub partitions: u32,
+    /// Each record goes to the next partition instead.
+    pub round_robin: bool,
     pub producers: u32,
     pub record_bytes: usize,
     /// Records per second, all producers together; None = as fast as it goes.
@@ -88,7 +90,6 @@ pub async fn run(client: &Client, plan: &Plan, measuring: impl FnOnce()) -> Resu
 /// Counts what is acknowledged between `begin` and `end`.
 async fn produce(client: Client, plan: Plan, number: u32, begin: Instant, end: Instant) -> Result<Seen> {
     let producer = client.producer(plan.producer.clone())?;
-    let partition = number % plan.partitions;
     let mut seen = Seen::nothing(begin);
     let mut open: VecDeque<(Instant, Delivery)> = VecDeque::new();
     let payloads = payloads(number, plan.record_bytes);
@@ -114,6 +115,7 @@ async fn produce(client: Client, plan: Plan, number: u32, begin: Instant, end: I
             None => now,
         };
         let payload = payloads[sent as usize % payloads.len()].clone();
+        let partition = number.wrapping_add(if plan.round_robin { sent } else { 0 }) % plan.partitions;
         let delivery = producer.send(&plan.topic, Some(partition), Record::value(payload)).await?;
         open.push_back((due, delivery));
         sent = sent.wrapping_add(1);
