@@ -24,6 +24,7 @@ pub struct Disk {
 struct Held {
     epochs: BTreeMap<PartitionId, Epoch>,
     segments: BTreeMap<SegmentId, Copy>,
+    bytes_read: usize,
 }
 
 #[derive(Default)]
@@ -118,8 +119,12 @@ impl Disk {
         FenceResult { instance: self.member.instance, segment: item.segment, req_epoch: item.epoch, verdict }
     }
 
+    pub fn bytes_read(&self) -> usize {
+        self.held.lock().bytes_read
+    }
+
     fn read(&self, read: &Read) -> ReadResponse {
-        let held = self.held.lock();
+        let mut held = self.held.lock();
         let copy = held.segments.get(&read.segment);
         let entries = copy.map(|copy| copy.entries.as_slice()).unwrap_or_default();
         let durable = entries.len() as u64;
@@ -143,6 +148,7 @@ impl Disk {
         };
         let next = read.from + found.len() as u64;
         let lac = copy.map_or(0, |copy| copy.lac);
+        held.bytes_read += found.iter().map(Bytes::len).sum::<usize>();
         ReadResponse {
             instance: self.member.instance,
             segment: read.segment,

@@ -164,10 +164,12 @@ async fn a_backlog_on_bookies_is_read_once() {
         }
     }
     roll(&world, &client, TOPIC).await;
-    let reads = || world.gateways.values().map(|running| running.counted("esker_gateway_bookie_reads")).sum::<u64>();
+    // Bytes, because the number of requests depends on how deep the read-ahead becomes.
+    let reads = || world.disks[0].bytes_read();
     let before = reads();
     native_values(&client, TOPIC).await.expect("readable");
     let (of_a_reader, before) = (reads() - before, reads());
     consume(&mut subscribe(&client).await, 320).await;
-    assert!(reads() - before <= of_a_reader + 3, "{} reads, and {of_a_reader} by a plain reader", reads() - before);
+    assert!((9_600_000..9_700_000).contains(&of_a_reader), "{of_a_reader} bytes");
+    assert!(reads() - before <= of_a_reader, "{} bytes, and {of_a_reader} by a plain reader", reads() - before);
 }

@@ -374,13 +374,13 @@ fn ten_thousand_trimming_partitions_add_less_than_three_megabytes() {
 fn ten_thousand_purged_topics_leave_less_than_200_kilobytes() {
     let mut w = World::new(3, 1, 1);
     let before = w.state.accounted_bytes();
-    let mut for_all = |command: &dyn Fn(&State, u64) -> Command| {
-        let commands: Vec<_> = (2..10_002).map(|n| command(&w.state, n)).collect();
+    let mut for_all = |command: &dyn Fn(u64) -> Command| {
+        let commands: Vec<_> = (2..10_002).map(command).collect();
         assert!(w.apply(&commands).results.iter().all(Result::is_ok));
     };
-    for_all(&|_, n| topic(n, &format!("temporary-{n}"), 4).into());
-    for_all(&|_, n| TrashTopic { topic: topic_id(n), principal: "User:tests".to_owned() }.into());
-    for_all(&|state, n| state.topic(topic_id(n)).unwrap().purge().unwrap().into());
+    for_all(&|n| topic(n, &format!("temporary-{n}"), 4).into());
+    for_all(&|n| TrashTopic { topic: topic_id(n), principal: "User:tests".to_owned() }.into());
+    assert_eq!(w.state.deleted_partitions().len(), 40_000, "empty topics are purged at once");
     let at_first = w.state.accounted_bytes() - before;
     w.wall += 7 * DAY;
     for _ in 0..4 {

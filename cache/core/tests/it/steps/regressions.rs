@@ -155,5 +155,5 @@ fn a_quiet_partition_writes_its_manifest_less_often() {
         record.root_ver()
     };
     let (hourly, quiet) = (versions(HOUR), versions(8 * HOUR));
-    assert!(quiet <= 7 && hourly >= 3 * quiet, "{hourly} against {quiet}");
+    assert!(hourly >= 5 * quiet, "{hourly} against {quiet}");
 }
