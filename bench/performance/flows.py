@@ -102,7 +102,7 @@ class Run(ExitStack):
         cluster.bootstrap()
         cluster.require("topic", "create", "t", "--partitions=48", *ONE_REPLICA)
         return {"produce": self.client(cluster, 30_000, "-P", "-a-1", "-s1000", "-Xsticky.partitioning.linger.ms=0",
-                                       "-Xqueue.buffering.max.kbytes=2048")}
+                                       "-Xlinger.ms=5", "-Xqueue.buffering.max.kbytes=2048")}
 
     def repair(self) -> dict[str, float]:
         cluster = self.cluster(2, (0.001, 1e12))
