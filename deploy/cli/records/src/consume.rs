@@ -10,7 +10,6 @@ use esker_client::{Client, Fetched, History, ReadError, Reader, ReaderConfig, St
 use esker_display::record;
 use esker_replay::Bucket;
 use esker_wire::batch::Record;
-use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -21,8 +20,6 @@ mod subscription;
 
 /// Batches read ahead of the output, all partitions together.
 const AHEAD: usize = 8;
-/// Partitions that are opened at once.
-const OPENS_MAX: usize = 256;
 
 pub async fn run(args: Consume) -> Result<()> {
     let client = connect::connect(&args.connect).await?;
@@ -52,11 +49,8 @@ pub async fn run(args: Consume) -> Result<()> {
     let (to, from) = mpsc::channel(AHEAD);
     let bar = progress(args.to_end);
     let mut readers = JoinSet::new();
-    let opening = partitions
-        .into_iter()
-        .map(|partition| open(&client, &args, partition, config.clone()).map_ok(move |reader| (partition, reader)));
-    let mut opened = stream::iter(opening).buffered(OPENS_MAX);
-    while let Some((partition, reader)) = opened.try_next().await? {
+    for partition in partitions {
+        let reader = open(&client, &args, partition, config.clone()).await?;
         if let (true, Some(next)) = (args.to_end, reader.next_offset()) {
             bar.inc_length((reader.high_watermark() - next).max(0).cast_unsigned());
         }
