@@ -59,6 +59,15 @@ async fn history() -> (World, Client) {
         roll(&world, &client, TOPIC).await;
     }
     settled(&world).await;
+    // If a partition moves during an upload, both leaders write an object. The tests need one object for each segment.
+    let client = restart(&mut world, false).await;
+    for segment in 0..4 {
+        let object = file(&world, &object_of(&client, segment).await);
+        let uploads = std::fs::read_dir(object.parent().expect("the segment's directory")).expect("exists");
+        for other in uploads.map(|entry| entry.expect("listed").path()).filter(|path| *path != object) {
+            std::fs::remove_file(other).expect("exists");
+        }
+    }
     (world, client)
 }
 
