@@ -99,6 +99,7 @@ impl BookieClient {
         let answer = answer.map_err(|e| failed(format!("bookie {}: {e}", member.bookie)))?;
         let response =
             ReadResponse::from_frame(&answer).map_err(|e| failed(format!("bookie {}: {e}", member.bookie)))?;
+        inner.directory.on_read(member.bookie, segment.partition, answer.payload_len());
         check(member, range, response)
     }
 }

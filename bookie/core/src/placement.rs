@@ -67,9 +67,22 @@ pub fn pick<R: Rules>(
     exclude: &[BookieId],
     seed: u64,
 ) -> Result<Placement, TooFew> {
+    pick_near::<R>(candidates, zones, quorum, exclude, seed, "")
+}
+
+/// Like [`pick`], but ties go to the writer's zone, where a replica causes no traffic between zones.
+pub fn pick_near<R: Rules>(
+    candidates: &[Candidate],
+    zones: &Zones,
+    quorum: Quorum,
+    exclude: &[BookieId],
+    seed: u64,
+    writer_zone: &str,
+) -> Result<Placement, TooFew> {
+    let is_remote = |c: &Candidate| !writer_zone.is_empty() && c.zone != writer_zone;
     let limit = zones.limit(quorum).filter(|_| R::holds(Rule::ZoneLimit));
     let mut pool: Vec<&Candidate> = candidates.iter().filter(|c| !exclude.contains(&c.member.bookie)).collect();
-    pool.sort_by_cached_key(|c| (c.health, rendezvous(seed, c.member.bookie, c.room), c.member));
+    pool.sort_by_cached_key(|c| (c.health, is_remote(c), rendezvous(seed, c.member.bookie, c.room), c.member));
     let mut seen = BTreeSet::new();
     pool.retain(|c| seen.insert(c.member.bookie) && (limit.is_none() || c.health != Health::Down));
     let (live, ack) = (pool.len(), quorum.ack);
@@ -143,6 +156,17 @@ mod tests {
     fn pick(pool: &[Candidate], quorum: Quorum, exclude: &[BookieId], seed: u64) -> Result<Placement, TooFew> {
         let zones = Zones::new(pool.iter().map(|c| (c.member.bookie, c.zone.as_str(), true)));
         super::pick::<AllRules>(pool, &zones, quorum, exclude, seed)
+    }
+
+    #[test]
+    fn a_segment_with_two_replicas_has_one_in_the_writers_zone() {
+        let pool = [candidate(1, "a"), candidate(2, "b"), candidate(3, "c")];
+        let zones = Zones::new(pool.iter().map(|c| (c.member.bookie, c.zone.as_str(), true)));
+        let picked =
+            |seed| pick_near::<AllRules>(&pool, &zones, Quorum { write: 2, ack: 2 }, &[], seed, "b").expect("enough");
+        let pairs: BTreeSet<Vec<u64>> =
+            (0..64).map(|seed| picked(seed).members.iter().map(|m| m.bookie.0).collect()).collect();
+        assert_eq!(pairs, BTreeSet::from([vec![2, 1], vec![2, 3]]));
     }
 
     /// The zones of the members, for bookies given as zone and health.

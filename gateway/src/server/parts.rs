@@ -22,7 +22,7 @@ use esker_gateway_data::storage::tail::TailCache;
 use esker_gateway_data::storage::{Storage, sizes};
 use esker_gateway_data::telemetry::Telemetry;
 use esker_gateway_data::telemetry::metrics::Metrics;
-use esker_gateway_data::telemetry::usage::{Everywhere, Usage};
+use esker_gateway_data::telemetry::usage::{CountingDirectory, Everywhere, Usage};
 use esker_gateway_data::write::WritePath;
 use esker_gateway_data::write::asks::{Asked, Asks};
 use esker_gateway_data::write::producer_ids::ProducerIds;
@@ -69,9 +69,11 @@ impl Parts {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let count = if config.shards == 0 { cores } else { config.shards as usize };
         let (shards, inboxes) = Shards::new(count);
+        let billed = bucket.as_ref().map(|bucket| bucket.store.metrics().billed().clone()).unwrap_or_default();
+        let usage = Usage::register(view.clone(), &config.zone, billed, registry);
         let bookies = BookieClient::new(
             network.clone(),
-            Arc::new(view.clone()),
+            Arc::new(CountingDirectory(view.clone(), usage.zones.clone())),
             Arc::new(shards.clone()),
             ClientConfig {
                 read_timeout: config.read.timeout.0,
@@ -106,6 +108,7 @@ impl Parts {
             handles: handles.clone(),
             tail: tail.clone(),
             metrics: metrics.clone(),
+            traffic: usage.zones.clone(),
             // Four times the room that producers have: the core never needs to refuse what was let in.
             core: partition::Config {
                 partition_bytes: 4 * inflight,
@@ -121,8 +124,6 @@ impl Parts {
             tasks: tasks.clone(),
             cancel: cancel.clone(),
         });
-        let billed = bucket.as_ref().map(|bucket| bucket.store.metrics().billed().clone()).unwrap_or_default();
-        let usage = Usage::register(view.clone(), &config.zone, billed, registry);
         sizes::register(view.clone(), handles.clone(), registry);
         let everywhere = Everywhere::new(peers.clone(), view.clone(), usage.clone(), config.node_name.clone());
         let config = Arc::new(config);

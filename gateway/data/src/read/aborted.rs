@@ -201,7 +201,7 @@ fn boundaries(path: &ReadPath, partition: PartitionId, from: Offset) -> Vec<Boun
 
 async fn transactions(path: &ReadPath, boundary: &Boundary) -> Result<Transactions, ReadError> {
     let range = ReadRange { segment: boundary.segment, from: 0, to: 1, bytes_max: 1 };
-    let read = path.storage.bookies.read(&boundary.members, range).await;
+    let read = path.storage.bookies.read(&path.nearest_first(boundary.segment, boundary.members.clone()), range).await;
     let entries = read.map_err(|failure| ErrorInfo::new(ErrorCode::OffsetNotAvailable, failure.to_string()))?;
     let entry = entries.into_iter().next().and_then(|bytes| Entry::parse(bytes).ok());
     entry.and_then(|entry| transactions_before(&entry)).ok_or_else(|| unavailable(boundary.base_offset))

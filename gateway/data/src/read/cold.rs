@@ -252,6 +252,7 @@ impl ColdReader {
     async fn seek(&self, place: SegmentPlace, offset: Offset) -> Result<Cursor, ReadError> {
         let (mut low, mut high) = (place.from_entry, place.entries);
         let (mut offsets, mut steps) = (place.base_offset..place.end_offset, 0);
+        let replicas = self.path.nearest_first(place.stored, place.copies.clone());
         // Invariant: entry `low` begins at or below the offset, entry `high` above it (or there is none).
         'search: while offset > place.base_offset && high - low > SCAN_MAX {
             steps += 1;
@@ -262,7 +263,7 @@ impl ColdReader {
             // Damaged entries must not hide the others. If the offset is in one, the read that follows fails.
             let mut probe = middle;
             let entry = loop {
-                match self.path.storage.bookies.read(&place.copies, one_entry(place.stored, probe)).await {
+                match self.path.storage.bookies.read(&replicas, one_entry(place.stored, probe)).await {
                     Ok(entry) => break entry,
                     Err(failure) if failure.is_denial() && probe + 1 < high => {
                         probe = (2 * probe - middle + 1).min(high - 1);
@@ -331,7 +332,9 @@ impl ColdReader {
     }
 
     fn copies(&self, cursor: &Cursor) -> Vec<Member> {
-        read_order(&cursor.place.copies, self.source.topic(), self.source.partition(), cursor.is_scattered)
+        let spread =
+            read_order(&cursor.place.copies, self.source.topic(), self.source.partition(), cursor.is_scattered);
+        self.path.nearest_first(cursor.place.stored, spread)
     }
 
     fn range(&self, cursor: &Cursor) -> ReadRange {

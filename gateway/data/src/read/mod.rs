@@ -15,6 +15,7 @@ mod next_record;
 pub mod open_segments;
 mod partition;
 mod position;
+mod replicas;
 mod scheduler;
 mod source;
 mod time;

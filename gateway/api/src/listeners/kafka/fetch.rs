@@ -264,6 +264,9 @@ fn count(session: &Session, (client, rack): (&str, &str), asked: &[Asked], taken
         }
         counters.given(Door::Kafka, amount);
         counters.found_in(taken.tier, amount);
+        if !rack.is_empty() {
+            counters.located(amount);
+        }
         if is_afar {
             counters.sent_afar(amount);
         }

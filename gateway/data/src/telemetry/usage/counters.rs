@@ -96,6 +96,7 @@ pub struct Counters {
     given: [Counter; 2],
     found: [AtomicU64; 3],
     afar: AtomicU64,
+    located: AtomicU64,
 }
 
 impl Counters {
@@ -119,11 +120,17 @@ impl Counters {
         self.afar.fetch_add(amount.bytes, Ordering::Relaxed);
     }
 
+    /// Of a partition: the zone of the client that produced or consumed this is known.
+    pub fn located(&self, amount: Amount) {
+        self.located.fetch_add(amount.bytes, Ordering::Relaxed);
+    }
+
     pub fn totals(&self) -> Totals {
         Totals {
             taken: self.taken.each_ref().map(Counter::total),
             given: self.given.each_ref().map(Counter::total),
             found: self.found.each_ref().map(|bytes| bytes.load(Ordering::Relaxed)),
+            located: self.located.load(Ordering::Relaxed),
             afar: self.afar.load(Ordering::Relaxed),
         }
     }
@@ -138,6 +145,8 @@ pub struct Totals {
     pub found: [u64; 3],
     /// Bytes of `given` that went to another zone.
     pub afar: u64,
+    /// Bytes of `taken` and `given` whose client is in a known zone.
+    pub located: u64,
 }
 
 impl Totals {
@@ -156,6 +165,7 @@ impl Sub for Totals {
             taken: minus(self.taken, other.taken),
             given: minus(self.given, other.given),
             found: std::array::from_fn(|tier| self.found[tier].saturating_sub(other.found[tier])),
+            located: self.located.saturating_sub(other.located),
             afar: self.afar.saturating_sub(other.afar),
         }
     }

@@ -39,7 +39,7 @@ use self::ledger::Ledger;
 pub use self::series::{Family, largest};
 use self::series::{OTHER, Series};
 use self::topics::{Place, Topics};
-use self::zones::Zones;
+pub use self::zones::{CountingDirectory, Zones};
 
 const LOOK: Duration = Duration::from_secs(5);
 /// Clients that are told apart, some 500 bytes each.

@@ -88,6 +88,7 @@ impl Topics {
     }
 
     fn count(&mut self, now: Instant) {
+        let remote_clients = self.view.read(|state| self.zones.remote_clients(state));
         for (Place { topic, partition }, passed) in self.ledger.news() {
             for door in Door::ALL {
                 self.appended.add(&topic, door.name(), passed.taken[door as usize].bytes);
@@ -96,9 +97,14 @@ impl Topics {
             for tier in Tier::ALL {
                 self.found.add(&topic, tier.name(), passed.found[tier as usize]);
             }
-            let [taken, _] = passed.both_ways();
+            let [taken, given] = passed.both_ways();
+            let assumed = (taken.bytes + given.bytes).saturating_sub(passed.located) as f64 * remote_clients;
             let afar = passed.afar + self.view.read(|state| self.zones.copied(state, partition, taken.bytes));
-            self.consumed.add(topic, Consumed { cross_zone_bytes: afar as f64, ..Consumed::default() });
+            self.consumed.add(topic, Consumed { cross_zone_bytes: afar as f64 + assumed, ..Consumed::default() });
+        }
+        for (partition, bytes) in self.zones.take_crossed() {
+            let topic = self.view.read(|state| Some(state.partition(partition)?.topic)).unwrap_or_default();
+            self.consumed.add(topic, Consumed { cross_zone_bytes: bytes as f64, ..Consumed::default() });
         }
         for (partition, requests) in self.billed.take() {
             let topic = self.view.read(|state| Some(state.partition(partition?)?.topic)).unwrap_or_default();

@@ -1,10 +1,14 @@
-//! Bytes that this gateway sends into each zone: copies to bookies, and records to readers that name theirs (`client.rack`).
+//! The traffic of this gateway with other zones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
+use std::sync::Arc;
 
+use esker_bookie_client::Directory;
+use esker_metadata_client::View;
 use esker_metadata_core::State;
-use esker_types::PartitionId;
+use esker_net::Address;
+use esker_types::{BookieId, PartitionId};
 use parking_lot::Mutex;
 use prometheus_client::encoding::DescriptorEncoder;
 
@@ -25,6 +29,23 @@ pub struct Zones {
     own: String,
     to_bookies: Sent,
     to_readers: Sent,
+    /// Bytes that crossed zones since the last count, apart from replication and clients.
+    crossed: Mutex<HashMap<PartitionId, u64>>,
+}
+
+/// Counts the reads from bookies of other zones.
+pub struct CountingDirectory(pub View, pub Arc<Zones>);
+
+impl Directory for CountingDirectory {
+    fn address(&self, bookie: BookieId) -> Option<Address> {
+        self.0.address(bookie)
+    }
+
+    fn on_read(&self, bookie: BookieId, partition: PartitionId, bytes: usize) {
+        if self.0.read(|state| state.bookie(bookie).is_some_and(|bookie| self.1.is_afar(&bookie.zone))) {
+            self.1.crossed(partition, bytes);
+        }
+    }
 }
 
 #[derive(Default)]
@@ -38,6 +59,26 @@ impl Zones {
     /// Where either end names no zone, no border is known to be crossed.
     pub fn is_afar(&self, zone: &str) -> bool {
         !zone.is_empty() && !self.own.is_empty() && zone != self.own
+    }
+
+    /// Empty: none.
+    pub fn own(&self) -> &str {
+        &self.own
+    }
+
+    pub fn crossed(&self, partition: PartitionId, bytes: usize) {
+        *self.crossed.lock().entry(partition).or_default() += bytes as u64;
+    }
+
+    pub(super) fn take_crossed(&self) -> HashMap<PartitionId, u64> {
+        std::mem::take(&mut self.crossed.lock())
+    }
+
+    /// The part of the clients that are in another zone, if they are spread evenly over the zones of the gateways.
+    pub(super) fn remote_clients(&self, state: &State) -> f64 {
+        let zones = state.gateways().filter(|gateway| gateway.session.is_some()).map(|gateway| &gateway.zone);
+        let others = zones.filter(|zone| self.is_afar(zone)).collect::<BTreeSet<_>>().len() as f64;
+        others / (others + 1.0)
     }
 
     pub fn sent_to_reader(&self, zone: &str, bytes: u64) {

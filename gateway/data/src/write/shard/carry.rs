@@ -196,15 +196,15 @@ impl Shard {
             let read_only = state.bookies().filter(|bookie| bookie.state == BookieState::ReadOnly).count();
             (candidates(state, health), state.zones(), read_only)
         });
-        let picked = placement::pick::<AllRules>(&candidates, &zones, wanted, exclude, id.0).map_err(|too_few| {
-            match read_only {
+        let picked =
+            placement::pick_near::<AllRules>(&candidates, &zones, wanted, exclude, id.0, self.services.traffic.own())
+                .map_err(|too_few| match read_only {
                 0 => format!("partition {id} can't be written: {too_few}"),
                 full => format!(
                     "partition {id} can't be written: {too_few}; {full} are read-only because their disks are full: \
                  free space there, raise bookie.disk.budget or shorten the retention"
                 ),
-            }
-        })?;
+            })?;
         Ok(MemberChoice { members: picked.members, quorum: picked.quorum })
     }
 

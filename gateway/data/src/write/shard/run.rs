@@ -46,6 +46,7 @@ pub struct Services {
     pub handles: Arc<Handles>,
     pub tail: Arc<TailCache>,
     pub metrics: Metrics,
+    pub traffic: Arc<crate::telemetry::usage::Zones>,
     pub core: partition::Config,
     pub append_timeout: Duration,
     pub partition_room: usize,

@@ -86,8 +86,15 @@ impl Compactor {
         // Metadata of earlier versions requires the old ack quorum even if the topic's has been lowered.
         let old = run.segments.last().and_then(Segment::row).map(|row| row.quorum);
         let required = old.filter(|old| old.ack > wanted.ack && self.cluster_version() < feature::COMPACT_NEWEST);
-        let picked = placement::pick::<AllRules>(&candidates, &zones, required.unwrap_or(wanted), &[], record.id.0)
-            .map_err(Error::other)?;
+        let picked = placement::pick_near::<AllRules>(
+            &candidates,
+            &zones,
+            required.unwrap_or(wanted),
+            &[],
+            record.id.0,
+            &self.gateway.config.zone,
+        )
+        .map_err(Error::other)?;
         Ok((picked.members, picked.quorum))
     }
 

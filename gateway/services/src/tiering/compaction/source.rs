@@ -90,7 +90,8 @@ impl Source {
             self.aborted = aborted.ok_or_else(open)?.into();
         }
         let range = ReadRange { segment: row.stored(), from: self.next, to: row.last + 1, bytes_max: READ_BYTES };
-        let (gateway, holders) = (self.gateway.clone(), row.holders.clone());
+        let (gateway, holders) =
+            (self.gateway.clone(), self.gateway.read.nearest_first(row.stored(), row.holders.clone()));
         let read =
             on_live_threads(&self.gateway, async move { gateway.storage.bookies.read(&holders, range).await }).await?;
         let entries = read.map_err(Error::other)?;

@@ -84,7 +84,7 @@ impl Work {
     async fn source(&self, info: &PartitionInfo, facts: SegmentFacts) -> Result<Source, Failure> {
         let row = info.chain.iter().find(|row| row.segment == facts.segment);
         let row = row.ok_or_else(|| Failure::other(format_args!("segment {} has no record", facts.segment)))?.clone();
-        let copies = row.holders.clone();
+        let copies = self.gateway.read.nearest_first(row.stored(), row.holders.clone());
         let rewritten = row.rewritten.is_some().then(|| (row.stored(), row.first_n()));
         if !Transactions::are_served(&self.gateway) {
             return Ok(Source { facts, copies, rewritten, aborted: Vec::new() });
