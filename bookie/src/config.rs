@@ -87,7 +87,7 @@ pub struct ReadConfig {
     /// Memory for the indexes of closed journal files.
     pub index_cache: ByteCount,
     /// Memory for the newest journal writes, which bypass the page cache. It is used only while reads are that close to the end
-    /// of the journal. 0 disables it.
+    /// of the journal. While gateways follow partitions, as much again holds the newest entries for them. 0 disables both.
     pub tail_cache: ByteCount,
 }
 

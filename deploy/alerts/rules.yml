@@ -36,6 +36,7 @@ groups:
             {{- else if eq $labels.code "unexplained-objects" }}Run `esker bucket unexplained`
             {{- else if eq $labels.code "backup-old" }}Run `esker bucket check` with the bucket's URL
             {{- else if eq $labels.code "credentials-stale" }}Check the node's role and its credential service
+            {{- else if eq $labels.code "spool-bypassed" }}Check the bucket's latency and errors
             {{- else if eq $labels.code "cache-stalled" }}Free space on the cache's disk, or repair it
             {{- else if eq $labels.code "recovery-point-late" }}Run `esker cluster recovery-point` to see what it waits for
             {{- else if eq $labels.code "no-passwords" }}Set the passwords again with `esker user set`

@@ -84,6 +84,8 @@ pub(crate) struct Inner {
     pub calls: Pool,
     /// Carry READ in turn.
     pub read_pools: Vec<Pool>,
+    /// Carries TAIL, which must not wait behind a replay.
+    pub tails: Pool,
     pub next_read: AtomicUsize,
     pub reads: Semaphore,
     bookies: RwLock<HashMap<BookieId, Arc<Bookie>>>,
@@ -109,6 +111,7 @@ impl BookieClient {
         let read_pools = (0..config.connections.max(1)).map(|_| Pool::new(network.clone())).collect();
         Self {
             inner: Arc::new(Inner {
+                tails: Pool::new(network.clone()),
                 network,
                 directory,
                 sink,

@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use esker_bookie_core::wire::{READ_BYTES_MAX, ReadMessage, ReadResponse, ReadStatus};
-use esker_types::{EntryId, Member, Role, SegmentId, opcode};
+use esker_bookie_core::wire::{READ_BYTES_MAX, ReadMessage, ReadResponse, ReadStatus, TailRequest, split_entries};
+use esker_types::{BookieId, Entry, EntryId, Member, Role, SegmentId, opcode};
 
 use crate::client::BookieClient;
 
@@ -69,6 +69,24 @@ impl BookieClient {
             }
         }
         Err(last)
+    }
+
+    /// The verified entries that the bookie has in memory. None: the request failed.
+    pub async fn tail(&self, bookie: BookieId, request: &TailRequest) -> Option<Vec<Entry>> {
+        let (inner, address) = (&self.inner, self.inner.directory.address(bookie)?);
+        let called = inner.tails.call(
+            &address,
+            Role::Bookie,
+            opcode::bookie::TAIL,
+            request,
+            Vec::new(),
+            inner.config.read_timeout,
+        );
+        let entries = split_entries(called.await.ok()?.payload_bytes()).ok()?;
+        for entry in &entries {
+            inner.directory.on_read(bookie, entry.header.segment.partition, entry.bytes.len());
+        }
+        Some(entries)
     }
 
     async fn read_within(

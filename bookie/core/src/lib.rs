@@ -6,6 +6,7 @@ pub mod journal;
 pub mod owner;
 pub mod placement;
 pub mod quorum;
+pub mod recent;
 pub mod recovery;
 pub mod wire;
 

@@ -6,6 +6,7 @@ mod identity;
 mod register;
 mod service;
 mod survey;
+mod tail;
 mod upkeep;
 
 #[cfg(test)]
@@ -196,6 +197,8 @@ impl Server {
             room: room.clone(),
             board: board.clone(),
             read_bytes_max,
+            started: std::time::Instant::now(),
+            tail: tail::Tail::new(config.read.tail_cache.as_usize()),
             survey,
         };
         let (fault_tx, fault) = watch::channel(None);

@@ -1,6 +1,7 @@
-//! What comes in on the port: ADD, FENCE, READ, STATUS.
+//! What comes in on the port: ADD, FENCE, READ, TAIL, STAGE, STATUS.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use esker_bookie_core::bookie::ConnId;
 use esker_bookie_core::wire::{Add, BookieMode, FenceRequest, Read, StatusResponseMessage, WireError};
@@ -8,10 +9,11 @@ use esker_metadata_client::Board;
 use esker_net::{BoxFuture, ConnectionCtx, Service, TrySendError, refusal, unknown_opcode};
 use esker_types::error::ErrorInfo;
 use esker_types::opcode::{CONDITIONS, bookie as opcode};
-use esker_types::{ErrorCode, Frame, Role};
+use esker_types::{ErrorCode, Frame, Role, Time};
 
 use super::disk_room::DiskRoom;
 use super::survey::Survey;
+use super::tail::Tail;
 use crate::journal::{Journal, ReadRefused, Stopped};
 
 pub(super) struct BookieService {
@@ -20,6 +22,8 @@ pub(super) struct BookieService {
     pub board: Board,
     pub read_bytes_max: u32,
     pub survey: Survey,
+    pub started: Instant,
+    pub tail: Tail,
 }
 
 impl Service for BookieService {
@@ -32,6 +36,12 @@ impl Service for BookieService {
                 opcode::ADD => self.add(ctx, frame).await,
                 opcode::FENCE => self.fence(frame).await,
                 opcode::READ => self.read(frame).await,
+                opcode::TAIL => match frame.decode_control() {
+                    Ok(request) => {
+                        Some(Frame { payload: self.tail.read(self.now(), &request).await, ..frame.answer(&()) })
+                    }
+                    Err(error) => bad_request(&frame, &error.into()),
+                },
                 opcode::STATUS => Some(frame.answer(&self.status())),
                 opcode::SURVEY | opcode::INVENTORY => self.survey.handle(ctx, frame).await,
                 CONDITIONS => Some(self.board.answer(&frame)),
@@ -66,11 +76,15 @@ impl Service for BookieService {
 }
 
 impl BookieService {
+    fn now(&self) -> Time {
+        Time::ZERO + self.started.elapsed()
+    }
+
     /// Only gateways write and fence (R5); copies are read by gateways and by bookies that repair theirs.
     fn not_allowed(&self, ctx: &ConnectionCtx, frame: &Frame) -> Option<ErrorInfo> {
         let role = ctx.peer.role;
         let allowed = match frame.opcode {
-            opcode::ADD | opcode::FENCE => role == Role::Gateway,
+            opcode::ADD | opcode::FENCE | opcode::TAIL => role == Role::Gateway,
             opcode::READ => matches!(role, Role::Gateway | Role::Bookie | Role::Admin),
             _ => role != Role::Client,
         };
@@ -85,6 +99,7 @@ impl BookieService {
             Ok(add) => add,
             Err(error) => return bad_request(&frame, &error),
         };
+        self.tail.on_add(self.now(), &add);
         match self.journal.add(ConnId(ctx.id), add).await {
             Ok(()) => None,
             Err(Stopped) => stopping(&frame),

@@ -6,6 +6,7 @@ pub mod adopt;
 pub mod ask;
 pub mod ends;
 pub mod fading;
+pub mod follow;
 pub mod groups;
 pub mod machine;
 pub mod mirror;

@@ -184,8 +184,13 @@ impl Server {
         let queues = Queues::new(gateway.clone(), queue_metrics, server.tasks.clone(), server.cancel.child_token());
         let points =
             Points { gateway: gateway.clone(), groups: groups.clone(), transactions: transactions.clone(), key };
-        let internal =
-            Internal { gateway, transactions: transactions.clone(), points: points.clone(), queues: queues.clone() };
+        let internal = Internal {
+            gateway,
+            transactions: transactions.clone(),
+            points: points.clone(),
+            queues: queues.clone(),
+            followers: Default::default(),
+        };
         server.tasks.spawn(internal.serve(listener, server.cancel.child_token()));
         let questions = parts.run(identity);
         server.tasks.spawn(transactions.clone().run(questions));

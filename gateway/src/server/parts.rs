@@ -13,6 +13,7 @@ use esker_gateway_data::cluster::{Cluster, reborn};
 use esker_gateway_data::config::Config;
 use esker_gateway_data::gateway::Gateway;
 use esker_gateway_data::read::ReadPath;
+use esker_gateway_data::read::follow::Followers;
 use esker_gateway_data::security::{Security, audit_log, rights};
 use esker_gateway_data::storage::bucket::Bucket;
 use esker_gateway_data::storage::memory::Memory;
@@ -155,6 +156,7 @@ impl Parts {
             fault: watch::Sender::new(None),
         });
         let read = Arc::new(ReadPath {
+            followers: Followers::new(tasks.clone(), cancel.clone()),
             config: config.clone(),
             metrics: metrics.clone(),
             storage: storage.clone(),

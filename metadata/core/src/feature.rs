@@ -4,7 +4,7 @@
 //! therefore off until `esker cluster finalize` has raised the version. The rows of a released version never change.
 
 /// Newest `cluster.version` that this build can write.
-pub const VERSION_MAX: u32 = 12;
+pub const VERSION_MAX: u32 = 13;
 
 /// Dynamic broker configs. A topic remembers an override that equals the default.
 pub const BROKER_CONFIGS: u32 = 2;
@@ -70,3 +70,6 @@ pub const KAFKA_4_4_CONFIGS: u32 = 12;
 pub const ASSIGNMENT_EPOCHS: u32 = 12;
 /// A partial restore can be discarded.
 pub const DISCARD_RESTORE: u32 = 12;
+
+/// Followers, replication through the bucket, shared addresses, and their topic configs.
+pub const ZONE_TRAFFIC: u32 = 13;

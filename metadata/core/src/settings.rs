@@ -27,6 +27,8 @@ pub use describe::{SettingValue, Source, Synonym};
 pub use quorum::ack_for;
 pub use table::{TOPIC_CONFIGS, topic_config};
 
+pub const REPLICATION_PATH: &str = "esker.replication.path";
+
 /// Records are kept for ever.
 pub const RETENTION_MS_DEFAULT: i64 = -1;
 pub const RETENTION_BYTES_DEFAULT: i64 = -1;
@@ -161,6 +163,15 @@ impl TopicSettings {
         self.value("message.timestamp.before.max.ms").filter(|ms| *ms < i64::MAX)
     }
 
+    /// `esker.read.gateways`.
+    pub fn read_gateways(&self) -> u8 {
+        text::get(&self.kept, "esker.read.gateways").and_then(|text| text.parse().ok()).unwrap_or(1)
+    }
+
+    pub fn replicates_through_bucket(&self) -> bool {
+        text::get(&self.kept, REPLICATION_PATH) == Some("bucket")
+    }
+
     /// Milliseconds and bytes that are kept, whether anything is deleted or not.
     fn retention(&self, cluster: &TopicDefaults) -> (i64, i64) {
         (
@@ -190,6 +201,11 @@ impl TopicSettings {
         }
         if new.offload == Some(false) && text::get(&new.kept, "remote.storage.enable") == Some("true") {
             return Err(invalid("remote.storage.enable=true needs esker.offload=true".to_owned()));
+        }
+        if new.offload == Some(false) && new.replicates_through_bucket() {
+            return Err(invalid(format!(
+                "{REPLICATION_PATH}=bucket writes records to the bucket, and needs esker.offload=true"
+            )));
         }
         Ok(new)
     }

@@ -74,7 +74,8 @@ impl Default for NetConfig {
             ping_misses: 3,
             write_stall: Duration::from_secs(30),
             handlers_max: 256,
-            connections_max: 4096,
+            // A gateway also has a link for each Kafka connection that another gateway relays to it.
+            connections_max: 4096 + 16_384,
             reconnect_min: Duration::from_millis(20),
             reconnect_max: Duration::from_secs(1),
             drain_timeout: Duration::from_secs(5),

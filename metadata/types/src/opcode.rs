@@ -10,6 +10,8 @@ pub const CONDITIONS: u16 = 3;
 pub const LOGIN: u16 = 4;
 /// To any node, from any other: what do you tell of your process? See [`crate::about`]. A node of an older version does not know it.
 pub const ABOUT: u16 = 5;
+/// Gateway to bookie or gateway: keep these records in memory for a request that will refer to them.
+pub const STAGE: u16 = 6;
 
 /// Native clients, 100-199.
 pub mod client {
@@ -113,6 +115,8 @@ pub mod bookie {
     pub const SURVEY: u16 = 205;
     /// From `esker recover`: one page of the segments that the bookie stores.
     pub const INVENTORY: u16 = 206;
+    /// From a follower: the newest entries of several segments, from memory.
+    pub const TAIL: u16 = 207;
 }
 
 /// To metadata nodes, 300-399.
@@ -156,4 +160,17 @@ pub mod gateway {
     pub const QUEUE: u16 = 410;
     /// To the leader of a target partition: append dead letters or due timers.
     pub const FORWARD: u16 = 411;
+    /// Follower to leader: add and remove partitions. The leader pushes [`MARKS`] on that connection.
+    pub const FOLLOW: u16 = 430;
+    pub const MARKS: u16 = 431;
+    /// Follower to leader: the aborted transactions of an offset range.
+    pub const ABORTED: u16 = 432;
+    /// To a gateway of another zone: read a spool object, and stage its records there.
+    pub const UNSPOOL: u16 = 433;
+    /// First request on the link of one Kafka client connection: the client's identity.
+    pub const RELAY_OPEN: u16 = 434;
+    /// On that link: a Kafka request.
+    pub const RELAY: u16 = 435;
+    /// On that link: a produced batch.
+    pub const APPEND: u16 = 436;
 }

@@ -252,6 +252,28 @@ pub enum Rule {
     ConflictIsNoAnswer,
     /// I13: what a cache holds is verified on every hit.
     CacheChecked,
+    /// Z1: a follower reads an open segment only below the LAC of a mark for that segment.
+    FollowerBelowLac,
+    /// Z2: the last stable offset and the newest abort marker come from one mark.
+    FollowerOneMark,
+    /// Z3: a follower reports an offset as out of range only by a mark that is newer than the fetch.
+    FollowerFreshRange,
+    /// Z4: a follower trims its cache as the mark says, and empties it with a new epoch.
+    FollowerTrims,
+    /// Z5: a follower whose leader is silent stops serving.
+    FollowerExpires,
+    /// Z6: an entry with staged records is stored only if its CRC matches.
+    StagedIsVerified,
+    /// Z6: an entry that is sent again has no staged records.
+    ResendIsWhole,
+    /// Z7: the batches of a connection reach a partition in order, whatever their path.
+    ForwardInOrder,
+    /// Z8: the entry gateway resends a batch only if it is idempotent or was certainly not stored.
+    ForwardResendsSafely,
+    /// Z9: the entry gateway decides which batch is its producer's oldest.
+    EntryNamesOldest,
+    /// Z10: a transaction request is relayed only on a link that was open before the client sent it.
+    RelayLinkFirst,
 }
 
 /// Which rules are in force.

@@ -8,6 +8,7 @@ mod fence;
 mod read;
 mod status;
 mod survey;
+mod tail;
 
 pub use add::{Add, AddMessage, AddStatus, AddStatusKind, AddStatusMessage};
 pub use fence::{
@@ -17,6 +18,7 @@ pub use fence::{
 pub use read::{Read, ReadMessage, ReadResponse, ReadResponseMessage, ReadStatus};
 pub use status::{BookieMode, StatusRequestMessage, StatusResponseMessage};
 pub use survey::{INVENTORY_PAGE, InventoryRequest, InventoryResponse, StoredSegment, SurveyRequest, SurveyResponse};
+pub use tail::{TAIL_RANGES_MAX, TailRange, TailRequest, split_entries};
 
 /// Items of one FENCE request. A gateway that fences more sends several.
 pub const FENCE_ITEMS_MAX: usize = 4096;

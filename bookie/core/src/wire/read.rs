@@ -1,8 +1,7 @@
-use bytes::{Buf, Bytes};
-use esker_types::entry::ENTRY_HEADER_LEN;
-use esker_types::{Entry, EntryHeader, EntryId, Frame, InstanceId, PartitionId, SegmentId, opcode};
+use bytes::Bytes;
+use esker_types::{EntryId, Frame, InstanceId, PartitionId, SegmentId, opcode};
 
-use super::{WireError, instance_bytes, instance_from};
+use super::{WireError, instance_bytes, instance_from, split_entries};
 
 /// READ: entries [from, to) of a segment, as many as fit `max_bytes`, at least one if it is there (R10).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,16 +125,7 @@ impl ReadResponse {
         let message: ReadResponseMessage = frame.decode_control()?;
         let status =
             ReadStatus::try_from(message.status).map_err(|_| WireError::Value(message.status.into(), "read status"))?;
-        let mut rest = frame.payload_bytes();
-        let mut entries = Vec::new();
-        while rest.has_remaining() {
-            let header = EntryHeader::decode(&rest)?;
-            let need = ENTRY_HEADER_LEN + header.len as usize;
-            if rest.len() < need {
-                return Err(esker_types::entry::EntryError::Truncated { have: rest.len(), need }.into());
-            }
-            entries.push(Entry::parse(rest.split_to(need))?.bytes);
-        }
+        let entries = split_entries(frame.payload_bytes())?.into_iter().map(|entry| entry.bytes).collect();
         Ok(Self {
             instance: instance_from(&message.instance)?,
             segment: SegmentId { partition: PartitionId(message.partition), n: message.n },

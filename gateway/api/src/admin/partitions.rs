@@ -1,6 +1,7 @@
+use std::sync::Arc;
 use std::time::Duration;
 
-use esker_gateway_data::read::{find_position, outside};
+use esker_gateway_data::read::{ReadSource, find_position, outside};
 use esker_gateway_data::security::auth::Resource;
 use esker_gateway_data::storage::partition::Handle;
 use esker_gateway_data::write::shard::Control;
@@ -73,7 +74,7 @@ pub async fn delete_records(
 /// Deletes the records before an offset; -1 = all that there are. Gives where the log starts now.
 pub async fn delete_before(
     caller: Caller<'_>,
-    handle: &Handle,
+    handle: &Arc<Handle>,
     offset: Offset,
     cause: Cause,
 ) -> Result<Offset, ErrorInfo> {
@@ -88,7 +89,7 @@ pub async fn delete_before(
         return Err(ErrorInfo::new(ErrorCode::PolicyViolation, reason));
     }
     if before < 0 || before > news.high_watermark {
-        return Err(outside(&gateway.read, handle, before, news).await);
+        return Err(outside(&gateway.read, &ReadSource::leader(handle), before, news).await);
     }
     let reason = Reason::by(cause, &caller.principal.name);
     let (reply, outcome) = oneshot::channel();

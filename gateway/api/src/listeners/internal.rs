@@ -1,12 +1,15 @@
 //! The port for other nodes: moves asked for by the controller or another gateway, and producer state from a
 //! partition's former owner.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use esker_gateway_core::follow::wire::Follow;
 use esker_gateway_core::partition::Transfer;
 use esker_gateway_data::gateway::Gateway;
+use esker_gateway_data::read::follow::leader;
 use esker_gateway_data::read::open_segments;
 use esker_gateway_data::security::audit_log;
 use esker_gateway_data::write::shard::Control;
@@ -19,6 +22,8 @@ use esker_types::error::ErrorInfo;
 use esker_types::load::GatewayLoad;
 use esker_types::moves::{MoveAnswer, MoveRequest, NoteEvents, NotedEvents, TransferAnswer, TransferRequest};
 use esker_types::{Epoch, ErrorCode, Frame, PartitionId, Role, SessionId, checksum, opcode};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::admin::moves::move_here;
@@ -28,9 +33,19 @@ pub struct Internal {
     pub transactions: Transactions,
     pub points: Points,
     pub queues: Queues,
+    /// By connection.
+    pub followers: Mutex<HashMap<u64, mpsc::Sender<Follow>>>,
 }
 
 impl Service for Internal {
+    fn in_order(&self, code: u16) -> bool {
+        code == opcode::gateway::FOLLOW
+    }
+
+    fn on_close(&self, ctx: &ConnectionCtx) {
+        self.followers.lock().remove(&ctx.id);
+    }
+
     fn handle<'a>(&'a self, ctx: &'a ConnectionCtx, frame: Frame) -> BoxFuture<'a, Option<Frame>> {
         Box::pin(async move {
             let role = ctx.peer.role;
@@ -47,6 +62,8 @@ impl Service for Internal {
                 }
                 opcode::gateway::NEXT_RECORDS if role == Role::Gateway => self.next_records(&frame).await,
                 opcode::gateway::TRANSACTION if role == Role::Gateway => self.transaction(&frame).await,
+                opcode::gateway::FOLLOW if role == Role::Gateway => Err(self.follow(ctx, &frame).await.err()?),
+                opcode::gateway::ABORTED if role == Role::Gateway => self.aborted(&frame).await,
                 opcode::gateway::NOTE if role == Role::Gateway => self.note(&frame).await,
                 opcode::gateway::CUT if role == Role::Gateway => self.cut(&frame).await,
                 opcode::gateway::RECOVERY_POINT if role == Role::Gateway => self.recovery_point(&frame).await,
@@ -67,6 +84,8 @@ impl Service for Internal {
                 | opcode::gateway::NEXT_RECORDS
                 | opcode::gateway::TRANSACTION
                 | opcode::gateway::NOTE
+                | opcode::gateway::FOLLOW
+                | opcode::gateway::ABORTED
                 | opcode::gateway::CUT
                 | opcode::gateway::RECOVERY_POINT
                 | opcode::gateway::QUEUE
@@ -96,6 +115,21 @@ impl Internal {
     async fn next_records(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {
         let request = decode(frame)?;
         Ok(frame.answer(&open_segments::own_next_records(&self.gateway.read, request).await))
+    }
+
+    async fn follow(&self, ctx: &ConnectionCtx, frame: &Frame) -> Result<(), ErrorInfo> {
+        let feed = self
+            .followers
+            .lock()
+            .entry(ctx.id)
+            .or_insert_with(|| leader::feed(&self.gateway.read, ctx.tx.clone()))
+            .clone();
+        feed.send(decode(frame)?).await.map_err(|_| ErrorInfo::new(ErrorCode::ShuttingDown, "the gateway is stopping"))
+    }
+
+    async fn aborted(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {
+        let list = leader::list_aborted(&self.gateway.read, decode(frame)?).await?;
+        Ok(frame.answer(&()).with_payload(prost::Message::encode_to_vec(&list)))
     }
 
     async fn cut(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {

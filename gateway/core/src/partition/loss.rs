@@ -24,6 +24,11 @@ impl<R: Rules> Partition<R> {
         Some(self.transactions()?.known_from().max(lost.map_or(0, |lost| lost.to)))
     }
 
+    /// No record from this offset on belongs to a transaction that is aborted so far.
+    pub fn aborted_to(&self) -> Offset {
+        self.transactions().map(Transactions::aborted_to).max(self.aborted_known_from()).unwrap_or(0)
+    }
+
     /// Whether the log can hold records of an aborted transaction.
     pub fn may_have_aborted(&self) -> bool {
         self.transactions().is_some_and(Transactions::has_aborted) || self.aborted_known_from() > Some(0)

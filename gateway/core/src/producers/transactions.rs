@@ -48,6 +48,11 @@ impl Transactions {
         self.aborted_from > 0 || !self.aborted.is_empty()
     }
 
+    /// The offset after the newest abort marker, or an upper limit for it.
+    pub fn aborted_to(&self) -> Offset {
+        self.aborted.back().map_or(self.aborted_from, |newest| newest.marker + 1)
+    }
+
     /// How many were taken back from this offset on.
     pub fn aborted_since(&self, offset: Offset) -> usize {
         self.aborted.len() - self.aborted.partition_point(|aborted| aborted.marker < offset)

@@ -46,13 +46,14 @@ fn is_transactional(entry: &CachedEntry) -> bool {
 }
 
 /// All that touch [from, to), in the order of their first records.
-async fn aborted(
+pub(super) async fn aborted(
     path: &Arc<ReadPath>,
     source: &ReadSource,
     from: Offset,
     to: Offset,
 ) -> Result<Vec<Aborted>, ReadError> {
     let (newest, known_from) = match source {
+        ReadSource::Follower(followed) => return followed.aborted(path, from, to).await,
         ReadSource::ClosedSegments(_) => (Vec::new(), Offset::MAX),
         ReadSource::Leader(_) => {
             let asked = path.shards.look(source.partition(), move |core| {

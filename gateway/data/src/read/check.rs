@@ -69,8 +69,8 @@ pub(super) async fn explain(path: &ReadPath, source: &ReadSource, offset: Offset
     let Some(found) = found.filter(|found| !found.is_redundant && found.offsets.contains(&offset)) else {
         return error;
     };
-    // The leader reports it and raises the condition.
-    if !source.is_leader() {
+    // This client continues at the leader, which reports it.
+    if !source.reaches_log_end() {
         return path.cluster.not_owner(source.partition(), ErrorCode::NotOwner);
     }
     if !bucket.findings.confirms(&found, bucket.store.is_read_only()) {
@@ -78,7 +78,10 @@ pub(super) async fn explain(path: &ReadPath, source: &ReadSource, offset: Offset
     }
     let error = ErrorInfo::new(ErrorCode::CorruptBatch, format!("{found}. {}", found.advice()));
     let error = ErrorInfo { from: found.offsets.start, to: found.offsets.end, ..error };
-    bucket.findings.add(found);
+    // Only the leader checks the object again, and so can end the condition.
+    if source.is_leader() {
+        bucket.findings.add(found);
+    }
     error
 }
 

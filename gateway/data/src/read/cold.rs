@@ -230,6 +230,9 @@ impl ColdReader {
 
     /// Asks the partition's owner core, which knows what may be served.
     async fn locate(&self, offset: Offset) -> Result<Location, ReadError> {
+        if let ReadSource::Follower(followed) = &self.source {
+            return followed.locate(&self.path, offset).await;
+        }
         if !self.source.is_leader() {
             let info = self.path.cluster.view.read(|state| state.partition_info(self.source.partition()));
             let readable = info.as_ref().filter(|info| offset >= info.record.log_start);
@@ -317,7 +320,7 @@ impl ColdReader {
     fn estimate(&self, bytes: usize) -> usize {
         let largest = match &self.source {
             ReadSource::Leader(handle) => Some(handle.rules().bytes_max),
-            ReadSource::ClosedSegments(_) => self
+            ReadSource::Follower(_) | ReadSource::ClosedSegments(_) => self
                 .path
                 .cluster
                 .view

@@ -10,6 +10,7 @@ mod cold;
 mod cut;
 pub mod damage;
 mod epoch;
+pub mod follow;
 mod index;
 mod next_record;
 pub mod open_segments;
@@ -20,7 +21,7 @@ mod scheduler;
 mod source;
 mod time;
 
-pub use aborted::{aborted_in, aborted_of, closed_end};
+pub use aborted::{aborted_in, aborted_of};
 pub use check::{Checked, Checker, Depth};
 pub use cold::ColdReader;
 pub use cut::{Cut, cut, gap_before, records};
@@ -57,6 +58,7 @@ pub struct ReadPath {
     pub shards: Shards,
     /// Bounds decompression for lookups by time.
     pub admission: Arc<Admission>,
+    pub followers: follow::Followers,
 }
 
 /// What lies at an offset.

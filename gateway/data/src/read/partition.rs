@@ -58,9 +58,8 @@ impl PartitionReader {
         span: Range<Offset>,
         bytes_max: usize,
     ) -> Result<Chunk, ReadError> {
-        // What is cached of another owner's partition may be from a time when it was ours, and we wrote what was never acked.
-        if source.is_leader()
-            && let Some(entries) = path.storage.tail.read(source.partition(), span.start, span.end, bytes_max)
+        if let Some(key) = source.cache_key()
+            && let Some(entries) = path.storage.tail.read(key, span.start, span.end, bytes_max)
         {
             (self.origin, self.cold) = (Origin::Tail, None);
             return Ok(self.visible(entries));

@@ -6,8 +6,8 @@ use esker_types::{ErrorCode, Offset};
 use esker_wire::native::Position;
 
 use super::ReadError;
-use super::ReadPath;
 use super::time::first_at_time;
+use super::{ReadPath, ReadSource};
 use crate::storage::partition::{Handle, News};
 
 /// What a position stands for.
@@ -39,7 +39,7 @@ pub async fn find_position(
         Position::Earliest(_) => found(news.log_start),
         Position::Latest(_) => found(news.high_watermark),
         Position::Offset(offset) if (news.log_start..=news.high_watermark).contains(&offset) => found(offset),
-        Position::Offset(offset) => Err(outside(path, handle, offset, news).await),
+        Position::Offset(offset) => Err(outside(path, &ReadSource::leader(handle), offset, news).await),
         Position::TimeMs(time) => {
             Ok(first_at_time(path, handle, news, time).await?.unwrap_or(Found::at(news.high_watermark)))
         }
@@ -49,11 +49,11 @@ pub async fn find_position(
 /// What to say of an offset outside `news`. Clients start over somewhere else when they hear `OffsetOutOfRange`, so an
 /// owner that was replaced without knowing it may not say so of an offset that its successor holds (R17): metadata is
 /// asked, linearizably, whether this is still the owner. Below the log start there is nothing to ask: that only grows.
-pub async fn outside(path: &ReadPath, handle: &Handle, offset: Offset, news: News) -> ErrorInfo {
+pub async fn outside(path: &ReadPath, source: &ReadSource, offset: Offset, news: News) -> ErrorInfo {
     if offset < news.log_start {
         return out_of_range(offset, news);
     }
-    let query = Query::Partition(PartitionQuery { partition: handle.id });
+    let query = Query::Partition(PartitionQuery { partition: source.partition() });
     let epoch = match path.cluster.store.read(query).await {
         Ok(Answer::Partition(answer)) => answer.info.map(|info| info.record.epoch),
         _ => {
@@ -64,9 +64,9 @@ pub async fn outside(path: &ReadPath, handle: &Handle, offset: Offset, news: New
         }
     };
     if epoch != Some(news.epoch) {
-        return path.cluster.not_owner(handle.id, ErrorCode::NotOwner);
+        return path.cluster.not_owner(source.partition(), ErrorCode::NotOwner);
     }
-    match handle.news() {
+    match source.bounds() {
         // It was written meanwhile.
         now if (now.log_start..=now.high_watermark).contains(&offset) => {
             ErrorInfo::new(ErrorCode::OffsetNotAvailable, format!("offset {offset} was just written; retry"))

@@ -1,4 +1,4 @@
-//! The two ways in which a gateway can read a partition.
+//! The ways in which a gateway can read a partition.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::ReadPath;
 use super::aborted::{closed_end, decided_end};
+use super::follow::Followed;
 use crate::storage::partition::{Handle, News};
 use crate::telemetry::usage::{Counters, Usage};
 
@@ -16,6 +17,8 @@ use crate::telemetry::usage::{Counters, Usage};
 pub enum ReadSource {
     /// This gateway leads the partition: the whole log is readable, and grows.
     Leader(Arc<Handle>),
+    /// The same, as far as the leader has reported it.
+    Follower(Arc<Followed>),
     /// Another gateway leads it. Reads use only the metadata, the bookies and the bucket.
     ClosedSegments(Arc<ClosedSegments>),
 }
@@ -33,7 +36,7 @@ pub struct ClosedSegments {
 /// Follows the bounds of a source.
 #[derive(Clone)]
 pub enum BoundsWatch {
-    Leader(watch::Receiver<News>),
+    Live(watch::Receiver<News>),
     Fixed(News),
 }
 
@@ -61,6 +64,7 @@ impl ReadSource {
     pub fn partition(&self) -> PartitionId {
         match self {
             Self::Leader(handle) => handle.id,
+            Self::Follower(followed) => followed.id,
             Self::ClosedSegments(closed) => closed.partition,
         }
     }
@@ -68,11 +72,21 @@ impl ReadSource {
     pub fn topic(&self) -> TopicId {
         match self {
             Self::Leader(handle) => handle.topic,
+            Self::Follower(followed) => followed.topic,
             Self::ClosedSegments(closed) => closed.topic,
         }
     }
 
-    /// Whether the partition's shard and tail cache are on this gateway.
+    /// The key of its entries in the tail cache.
+    pub fn cache_key(&self) -> Option<PartitionId> {
+        match self {
+            Self::Leader(handle) => Some(handle.id),
+            Self::Follower(followed) => Some(followed.cache_key),
+            Self::ClosedSegments(_) => None,
+        }
+    }
+
+    /// Whether the partition's shard is on this gateway.
     pub fn is_leader(&self) -> bool {
         matches!(self, Self::Leader(_))
     }
@@ -80,7 +94,7 @@ impl ReadSource {
     /// Whether the source's end is the end of the log. If not, a consumer that reaches it must continue at the leader.
     pub fn reaches_log_end(&self) -> bool {
         match self {
-            Self::Leader(_) => true,
+            Self::Leader(_) | Self::Follower(_) => true,
             Self::ClosedSegments(_) => false,
         }
     }
@@ -89,6 +103,7 @@ impl ReadSource {
     pub fn continues(&self, earlier: &Self) -> bool {
         match (self, earlier) {
             (Self::Leader(now), Self::Leader(earlier)) => Arc::ptr_eq(now, earlier),
+            (Self::Follower(now), Self::Follower(earlier)) => Arc::ptr_eq(now, earlier),
             (Self::ClosedSegments(_), Self::ClosedSegments(_)) => true,
             _ => false,
         }
@@ -97,6 +112,7 @@ impl ReadSource {
     pub fn bounds(&self) -> News {
         match self {
             Self::Leader(handle) => handle.news(),
+            Self::Follower(followed) => *followed.news.borrow(),
             Self::ClosedSegments(closed) => News {
                 phase: Phase::Ready { epoch: closed.epoch },
                 epoch: closed.epoch,
@@ -106,15 +122,15 @@ impl ReadSource {
                 // Only the leader could rule that out.
                 has_aborted: true,
                 log_start: closed.log_start,
-                gone: false,
-                deleted: false,
+                ..News::IDLE
             },
         }
     }
 
     pub fn watch(&self) -> BoundsWatch {
         match self {
-            Self::Leader(handle) => BoundsWatch::Leader(handle.follow()),
+            Self::Leader(handle) => BoundsWatch::Live(handle.follow()),
+            Self::Follower(followed) => BoundsWatch::Live(followed.news.subscribe()),
             Self::ClosedSegments(_) => BoundsWatch::Fixed(self.bounds()),
         }
     }
@@ -126,6 +142,9 @@ impl ReadSource {
                 handle.passed.given(bytes);
                 handle.counters(usage).clone()
             }
+            Self::Follower(followed) => {
+                followed.counters.get_or_init(|| usage.of_partition(followed.topic, followed.id)).clone()
+            }
             Self::ClosedSegments(closed) => usage.of_partition(closed.topic, closed.partition),
         }
     }
@@ -135,7 +154,7 @@ impl BoundsWatch {
     /// Also marks the bounds as seen.
     pub fn update(&mut self) -> News {
         match self {
-            Self::Leader(receiver) => *receiver.borrow_and_update(),
+            Self::Live(receiver) => *receiver.borrow_and_update(),
             Self::Fixed(bounds) => *bounds,
         }
     }
@@ -144,7 +163,7 @@ impl BoundsWatch {
     pub async fn changed(&mut self) {
         match self {
             // The sender is in the handle, which the source holds.
-            Self::Leader(receiver) => _ = receiver.changed().await,
+            Self::Live(receiver) => _ = receiver.changed().await,
             Self::Fixed(_) => std::future::pending().await,
         }
     }

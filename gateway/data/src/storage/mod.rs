@@ -13,7 +13,7 @@ use std::sync::Arc;
 use esker_bookie_client::BookieClient;
 use esker_cache::Budget;
 use esker_threads::Bulk;
-use esker_types::{EntryId, SegmentId};
+use esker_types::{EntryId, Offset, PartitionId, SegmentId};
 use parking_lot::Mutex;
 
 use self::bucket::Bucket;
@@ -39,4 +39,14 @@ pub struct Storage {
     pub offload_threads: Arc<Bulk>,
     /// Slows compaction while consumers replay.
     pub pace: Pace,
+}
+
+impl Storage {
+    /// Removes the records below `offset` from the tail caches of this leader and its followers.
+    pub fn trim_tail(&self, partition: PartitionId, offset: Offset) {
+        self.tail.trim(partition, offset);
+        if let Some(handle) = self.handles.get(partition) {
+            handle.publish(|news| news.trimmed = news.trimmed.max(offset));
+        }
+    }
 }

@@ -42,6 +42,7 @@ pub struct Metrics {
     pub kafka_fetch_session_bytes: Gauge,
     pub kafka_sent_near: Counter,
     pub kafka_near_bytes: Counter,
+    pub follower_misses: Counter,
     pub appended_bytes: Counter,
     pub appended_entries: Counter,
     pub appends: Counter,
@@ -113,8 +114,9 @@ impl Metrics {
             kafka_decoded_bytes "kafka_decoded_bytes" "Memory of decoded Kafka requests in flight (limit: kafka.total-decoded)";
             kafka_fetch_bytes "kafka_fetch_bytes" "Record bytes in unsent fetch responses (limit: kafka.fetch-total)";
             kafka_fetch_session_bytes "kafka_fetch_session_bytes" "Memory of incremental fetch sessions (limit: kafka.fetch-sessions-total)";
-            kafka_sent_near "kafka_sent_near" "Partition fetches redirected to a gateway in the consumer's zone";
-            kafka_near_bytes "kafka_near_bytes" "Record bytes of other gateways' partitions served to Kafka clients in this gateway's zone";
+            kafka_sent_near "kafka_sent_near" "Partition fetches redirected to a follower";
+            kafka_near_bytes "kafka_near_bytes" "Record bytes served to Kafka clients as a follower";
+            follower_misses "follower_misses" "Reads of new entries by a follower that did not find them in the bookie's memory";
             appended_bytes "appended_bytes" "Bytes of record batches acknowledged by an ack quorum";
             appended_entries "appended_entries" "Entries acknowledged by an ack quorum";
             appends "appends" "Batches received from producers";
@@ -205,6 +207,7 @@ impl Metrics {
             kafka_fetch_session_bytes: Gauge::default(),
             kafka_sent_near: Counter::default(),
             kafka_near_bytes: Counter::default(),
+            follower_misses: Counter::default(),
             appended_bytes: Counter::default(),
             appended_entries: Counter::default(),
             appends: Counter::default(),

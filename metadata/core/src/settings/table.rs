@@ -5,12 +5,12 @@ use super::config::DefaultValue::{Computed, Literal, Number};
 use super::config::Storage::{AsText, AsTextUnlessEmpty, Field};
 use super::config::{Listed, Mirrored, TopicConfig, config};
 use super::text::Accepts::{Only, Range, Switch};
-use super::text::{KAFKA_VERSION, RATIO, REPLICAS};
+use super::text::{KAFKA_VERSION, PATHS, RATIO, REPLICAS};
 use super::{
     DELETE_RETENTION_MS_DEFAULT, INT_MAX, LOCAL_RETENTION, LOCAL_RETENTION_MS_DEFAULT, MAX_MESSAGE_BYTES_DEFAULT,
-    MESSAGE_BYTES, RETENTION, RETENTION_BYTES_DEFAULT, RETENTION_MS_DEFAULT, SEGMENT_BYTES, SEGMENT_BYTES_SHOWN,
-    SEGMENT_MS, TIMESTAMP_AFTER_MAX_MS, boolean, cleanup, compression_name, compression_type, forwarding, number,
-    quorum, timestamp_name, timestamp_type,
+    MESSAGE_BYTES, REPLICATION_PATH, RETENTION, RETENTION_BYTES_DEFAULT, RETENTION_MS_DEFAULT, SEGMENT_BYTES,
+    SEGMENT_BYTES_SHOWN, SEGMENT_MS, TIMESTAMP_AFTER_MAX_MS, boolean, cleanup, compression_name, compression_type,
+    forwarding, number, quorum, timestamp_name, timestamp_type,
 };
 use crate::feature;
 
@@ -95,12 +95,23 @@ pub static TOPIC_CONFIGS: &[TopicConfig] = &[
     config("esker.offload", Boolean, Literal("true"), field!(offload))
         .mirrored(Mirrored::Never)
         .help("Whether closed segments are offloaded to the bucket, if the cluster has one."),
+    config("esker.read.gateways", Int, Number(1), AsText(Range(1, 64)))
+        .since(feature::ZONE_TRAFFIC)
+        .mirrored(Mirrored::Never)
+        .help("Number of gateways in each zone over which the Kafka consumers of one partition are spread."),
     config("esker.records.undelete.ms", Long, Number(0), field!(records_undelete_ms in (0, i64::MAX)))
         .since(feature::CHECKED_DELETION)
         .listed(Listed::ByState)
         .help(
             "How long deleted records of an offloaded topic can be undeleted, in milliseconds. 0 makes deletion \
              final.",
+        ),
+    config(REPLICATION_PATH, Text, Literal("direct"), AsText(PATHS))
+        .since(feature::ZONE_TRAFFIC)
+        .mirrored(Mirrored::Never)
+        .help(
+            "How records reach the bookies of other zones. direct uses the network. bucket uses the bucket, which \
+             avoids the charge for traffic between zones and delays each ack by up to 1.3 s.",
         ),
     config("esker.write.quorum", Int, quorum::WRITE_DEFAULT, quorum::WRITE)
         .mirrored(Mirrored::Never)

@@ -8,6 +8,7 @@ use crate::reply::Reject;
 const LIST_MAX: usize = 32 << 10;
 
 pub(super) const KAFKA_VERSION: Accepts = Accepts::If(is_version, "a version of Kafka");
+pub(super) const PATHS: Accepts = Accepts::If(|text| matches!(text, "direct" | "bucket"), "direct or bucket");
 pub(super) const RATIO: Accepts = Accepts::If(is_ratio, "a number from 0 to 1");
 pub(super) const REPLICAS: Accepts = Accepts::If(is_replicas, "* or pairs partition:broker with commas between");
 

@@ -10,8 +10,8 @@ use super::fetch::Fetcher;
 use super::session::{Call, Session};
 use super::share::{self, ShareSessions};
 use super::{
-    alter_configs, cluster, configs, epochs, fetch, groups, log_dirs, login, metadata, near, offsets, partitions,
-    producers, quorum, quotas, rights, topics, transactions, users,
+    alter_configs, cluster, configs, epochs, fetch, groups, log_dirs, login, metadata, offsets, partitions, producers,
+    quorum, quotas, rights, topics, transactions, users,
 };
 
 /// What comes with transactions, once the cluster has agreed to have them.
@@ -58,10 +58,7 @@ pub fn answer<'a>(
     }
     match request {
         Request::Produce(_) => unreachable!("the connection's reader starts produce requests"),
-        Request::Fetch(mut r) => Box::pin(async move {
-            if call.version < near::FETCH_VERSION_MIN {
-                r.rack_id.clear();
-            }
+        Request::Fetch(r) => Box::pin(async move {
             let (response, buffer) = fetch::answer(session, call, fetcher, r).await;
             (Response::Fetch(response), buffer)
         }),

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use esker_gateway_data::cluster::addresses;
 use esker_gateway_data::config::{KAFKA, host_and_port};
 use esker_kafka::code;
-use esker_metadata_core::{GatewayRecord, PartitionRecord, State};
+use esker_metadata_core::{GatewayRecord, PartitionRecord, State, TopicSettings, feature};
 use esker_types::GatewayId;
 use esker_types::ids::ID_INCARNATION_SHIFT;
 
+use super::near::readers;
 use super::session::Session;
 
 /// Bits of a broker id that count gateways; the incarnation of the metadata stands above them, as in all ids.
@@ -27,6 +28,8 @@ pub struct Broker {
     pub host: String,
     pub port: i32,
     pub rack: Option<String>,
+    /// It can be a follower, and is not draining.
+    pub follows: bool,
 }
 
 /// All that live and have the client's listener, by id.
@@ -64,7 +67,8 @@ pub fn known(session: &Session, gateway: &GatewayRecord) -> Option<Broker> {
     };
     let (host, port) = host_and_port(&address)?;
     let rack = Some(gateway.zone.clone()).filter(|zone| !zone.is_empty());
-    Some(Broker { id: broker_id(gateway.id), host, port: port.into(), rack })
+    let follows = gateway.version >= feature::ZONE_TRAFFIC && !gateway.draining;
+    Some(Broker { id: broker_id(gateway.id), host, port: port.into(), rack, follows })
 }
 
 /// The broker that clients send changes of topics to. Any would do; all gateways must name the same.
@@ -83,9 +87,10 @@ pub struct Placement {
 }
 
 /// The leader is the owner. Records are on bookies, which Kafka has no word for: as replicas are shown as many gateways as
-/// there are copies, the owner first, and all in sync unless the segment that is written has fewer copies than it
+/// there are copies, or more if more serve consumers, the owner first, and all in sync unless the segment that is written has fewer copies than it
 /// should.
-pub fn placement(state: &State, brokers: &[Broker], record: &PartitionRecord, copies: u8) -> Placement {
+pub fn placement(state: &State, brokers: &[Broker], record: &PartitionRecord, settings: &TopicSettings) -> Placement {
+    let copies = settings.quorum.write;
     let owner = record.owner.as_ref().filter(|_| state.has_live_owner(record)).map(|owner| broker_id(owner.gateway));
     let leader = owner.filter(|id| brokers.iter().any(|broker| broker.id == *id)).unwrap_or(-1);
     let error_code = match (leader, owner) {
@@ -94,9 +99,13 @@ pub fn placement(state: &State, brokers: &[Broker], record: &PartitionRecord, co
         (-1, Some(_)) => code::LISTENER_NOT_FOUND,
         _ => code::NONE,
     };
-    let others = brokers.iter().map(|broker| broker.id).filter(|id| *id != leader);
-    let replicas: Vec<i32> =
-        [leader].into_iter().filter(|id| *id >= 0).chain(others).take(usize::from(copies).max(1)).collect();
+    // Java's consumer ignores a redirect to a broker that is not a replica.
+    let mut replicas: Vec<i32> = readers(state, brokers, record, settings).iter().map(|broker| broker.id).collect();
+    for broker in brokers {
+        if replicas.len() < usize::from(copies) && !replicas.contains(&broker.id) {
+            replicas.push(broker.id);
+        }
+    }
     let degraded = record.open.as_ref().is_some_and(|open| open.quorum.write < copies);
     let in_sync = match (leader, degraded) {
         (-1, _) => Vec::new(),

@@ -3,7 +3,7 @@
 //! A fetch sends only records that are in memory. The read scheduler loads the others concurrently, and a later pass or a later fetch
 //! finds them. A partition that is read from bookies or the bucket therefore never delays another.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant as StdInstant};
 
 use esker_gateway_data::read::{
@@ -42,8 +42,9 @@ const TOPIC_ID_VERSION: i16 = 13;
 /// What a connection keeps between its fetches.
 pub struct Fetcher {
     replays: Replays,
-    /// The partitions for which the client was sent to a gateway in its zone.
-    sent: near::Sent,
+    stays: near::Stays,
+    /// The partitions that the connection has fetched from this gateway as a follower.
+    followed: HashSet<PartitionId>,
     sessions: FetchSessions,
     size: FetchSize,
     turns: Turns,
@@ -57,8 +58,8 @@ impl Fetcher {
     pub fn new(session: &Session, round_trip: Option<Duration>) -> Self {
         let replays = Replays::new(session.door.scheduler.clone(), session.number);
         let size = FetchSize::new(round_trip);
-        let (sent, sessions, turns, held) = Default::default();
-        Self { replays, sent, sessions, size, turns, backlogged: 0, held }
+        let (stays, followed, sessions, turns, held) = Default::default();
+        Self { replays, stays, followed, sessions, size, turns, backlogged: 0, held }
     }
 
     /// The bytes for each partition. A consumer that catches up gets a little of every partition in responses of moderate size,
@@ -150,7 +151,7 @@ pub async fn answer(
     if let Err(error_code) = fetcher.sessions.expand(session, call.version >= TOPIC_ID_VERSION, &mut request) {
         return (fetch::Response { error_code, ..Default::default() }, None);
     }
-    let (mut response, room) = gather(session, &call.client_id, fetcher, &mut request).await;
+    let (mut response, room) = gather(session, call, fetcher, &mut request).await;
     fetcher.sessions.reduce(&request, &mut response);
     (response, room)
 }
@@ -158,7 +159,7 @@ pub async fn answer(
 /// The full response. Takes the topics out of the request.
 async fn gather(
     session: &Session,
-    client: &str,
+    call: &Call,
     fetcher: &mut Fetcher,
     request: &mut fetch::Request,
 ) -> (fetch::Response, Option<Counted>) {
@@ -170,13 +171,17 @@ async fn gather(
     let target = fetcher.size.on_fetch(Instant::now(), config.fetch_bytes_target.as_usize());
     let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0);
     let committed = request.isolation_level == COMMITTED && Transactions::are_served(session.gateway());
-    let rack = request.rack_id.as_str();
+    // None: the client cannot be redirected.
+    let rack = Some(request.rack_id.as_str()).filter(|_| call.version >= near::FETCH_VERSION_MIN);
+    let client = call.client_id.as_str();
     let mut rights = session.gateway().security.rights.subscribe();
     let (mut topics, mut asked, mut added) = (Vec::new(), Vec::new(), std::mem::take(&mut request.topics));
     let (memory, mut excess) = (&session.gateway().storage.memory, Excess::default());
     let has_idle = fetcher.sessions.has_idle(request);
     loop {
-        resolve(session, (rack, committed), std::mem::take(&mut added), (&mut topics, &mut asked)).await;
+        let known = asked.len();
+        resolve(session, rack, std::mem::take(&mut added), (&mut topics, &mut asked));
+        refresh(fetcher, &asked[known..], request.max_wait_ms > 0 && bytes_min > 0).await;
         let quota = session.fetch_bytes_max(client).filter(|_| !excess.has_timed_out);
         let wanted = wanted(&asked, bytes_max.min(quota.unwrap_or(0)), committed);
         let mut room = take_room(session, wanted);
@@ -233,7 +238,7 @@ async fn gather(
             replayed.for_each(|(partition, offset)| fetcher.replays.advance(partition, offset));
             fetcher.replays.schedule(bytes_max);
             session.gateway().telemetry.metrics.read_bytes.inc_by(budget.taken as u64);
-            count(session, (client, rack), &asked, &taken);
+            count(session, (client, &request.rack_id), &asked, &taken);
             return (respond(session, topics, asked, taken, committed), room.filter(|_| budget.taken > 0));
         }
         // Records that were dropped during the wait for their memory are being loaded again.
@@ -279,9 +284,9 @@ fn count(session: &Session, (client, rack): (&str, &str), asked: &[Asked], taken
 }
 
 /// Adds topics as named in the request, and their partitions.
-async fn resolve(
+fn resolve(
     session: &Session,
-    (rack, committed): (&str, bool),
+    rack: Option<&str>,
     requested: Vec<fetch::RequestTopic>,
     (topics, asked): (&mut Vec<(String, Uuid)>, &mut Vec<Asked>),
 ) {
@@ -290,15 +295,27 @@ async fn resolve(
         for request in requested.partitions {
             let mut partition = None;
             let state = match &named {
-                Ok(name) => {
-                    follow(session, (rack, committed), name, (request.partition, request.fetch_offset), &mut partition)
-                        .await
-                }
+                Ok(name) => follow(session, rack, name, request.partition, &mut partition),
                 Err(error) => Err(error.clone()),
             };
             asked.push(Asked { topic: topics.len(), request, state, partition });
         }
         topics.push((requested.topic, requested.topic_id));
+    }
+}
+
+/// Waits for a fresh mark where an old one could mislead: a consumer that starts or does not wait takes the high watermark for the end.
+async fn refresh(fetcher: &mut Fetcher, asked: &[Asked], waits: bool) {
+    let mut marks = Vec::new();
+    for Asked { request, state, .. } in asked {
+        let Ok(Following { source: ReadSource::Follower(followed), .. }) = state else { continue };
+        let is_first = fetcher.followed.insert(followed.id);
+        if is_first || !waits || followed.needs_fresh_mark(request.fetch_offset, request.current_leader_epoch) {
+            marks.push(followed.refresh());
+        }
+    }
+    for mark in marks {
+        mark.await;
     }
 }
 
@@ -313,11 +330,11 @@ fn judge_again(session: &Session, topics: &[(String, Uuid)], asked: &mut [Asked]
     }
 }
 
-async fn follow(
+fn follow(
     session: &Session,
-    (rack, committed): (&str, bool),
+    rack: Option<&str>,
     topic: &str,
-    (index, offset): (i32, Offset),
+    index: i32,
     partition: &mut Option<PartitionId>,
 ) -> Result<Following, ErrorInfo> {
     session.demand(Operation::Read, Resource::Topic(topic))?;
@@ -326,7 +343,7 @@ async fn follow(
     // Consumers ask again by themselves: nothing is waited for.
     let handle = session.gateway().storage.handles.get(record.id).filter(|handle| handle.news().is_ready());
     let source = match handle {
-        None => near::source(session, (rack, committed), &record, offset).await,
+        None => near::follower(session, rack, &record).map(ReadSource::Follower),
         Some(handle) => Some(ReadSource::Leader(handle)),
     };
     let source = source.ok_or_else(|| session.gateway().cluster.not_owner(record.id, ErrorCode::NotOwner))?;
@@ -368,7 +385,7 @@ fn end(news: &News, committed: bool) -> Offset {
 async fn take(
     session: &Session,
     fetcher: &mut Fetcher,
-    (rack, committed): (&str, bool),
+    (rack, committed): (Option<&str>, bool),
     (asked, turn): (&mut Asked, Turn),
     budget: &mut Budget,
 ) -> Taken {
@@ -378,12 +395,14 @@ async fn take(
     };
     let news = following.news.update();
     let checked = check(session, &following.source, news, &asked.request).await;
-    if checked.is_ok() && following.source.is_leader() {
-        let (partition, offset) = (following.source.partition(), asked.request.fetch_offset);
-        let elsewhere = near::elsewhere(session, &mut fetcher.sent, rack, partition, offset);
-        if elsewhere.is_some() {
-            return Taken { news: Some(news), elsewhere, ..Taken::default() };
+    match (&checked, &following.source, rack) {
+        (Ok(()), ReadSource::Leader(handle), Some(rack)) => {
+            if let elsewhere @ Some(_) = near::redirect(session, &mut fetcher.stays, rack, handle, news.epoch) {
+                return Taken { news: Some(news), elsewhere, ..Taken::default() };
+            }
         }
+        (Ok(()), ReadSource::Follower(followed), _) => followed.on_fetch(asked.request.fetch_offset),
+        _ => {}
     }
     let read = match checked {
         Ok(()) if turn == Turn::Later => Ok(Taken { outcome: Some(Outcome::Waits), ..Taken::default() }),
@@ -394,7 +413,11 @@ async fn take(
     };
     match read {
         Ok(read) => Taken { news: Some(news), ..read },
-        Err(error) => Taken { news: Some(news), error: Some(error), ..Taken::default() },
+        // Old versions of librdkafka would keep asking a follower that cannot read.
+        Err(error) if !following.source.is_leader() && error.error_code() == Some(ErrorCode::OffsetNotAvailable) => {
+            Taken { error: Some(ErrorInfo::new(ErrorCode::NotOwner, error.message)), ..Taken::default() }
+        }
+        Err(error) => Taken { news: Some(news).filter(News::is_ready), error: Some(error), ..Taken::default() },
     }
 }
 
@@ -411,14 +434,9 @@ async fn check(
     }
     partitions::check_epoch(request.current_leader_epoch, news)?;
     let offset: Offset = request.fetch_offset;
-    match source {
-        ReadSource::ClosedSegments(_) if !(news.log_start..news.high_watermark).contains(&offset) => {
-            Err(near::back(offset, news))
-        }
-        ReadSource::Leader(handle) if offset < news.log_start || offset > news.high_watermark => {
-            Err(outside(&gateway.read, handle, offset, news).await)
-        }
-        _ => Ok(()),
+    match (news.log_start..=news.high_watermark).contains(&offset) {
+        true => Ok(()),
+        false => Err(outside(&gateway.read, source, offset, news).await),
     }
 }
 
@@ -445,10 +463,6 @@ async fn read(
         return Ok(Taken::default());
     };
     let Ready { mut start, end: ready_end, mut entries, aborted, origin } = ready;
-    // Only the leader knows whether records follow a gap at the end of the closed segments.
-    if !source.reaches_log_end() && (entries.is_empty() || start >= end) {
-        return Err(near::back(offset, news));
-    }
     if start >= end {
         (entries, start) = (vec![gap_before(end)], end - 1);
     }
@@ -465,8 +479,7 @@ async fn read(
         }
         None => aborted_in(&gateway.read, source, &entries, (start, cut.next)).await?,
     };
-    // Nothing comes after what is closed: whoever waits for more here has to hear that it is elsewhere.
-    budget.backlogged += usize::from(!source.reaches_log_end() || (!entries.is_empty() && cut.next < end));
+    budget.backlogged += usize::from(!entries.is_empty() && cut.next < end);
     budget.taken += cut.len;
     budget.left = budget.left.saturating_sub(cut.len);
     if is_replay {
@@ -511,9 +524,7 @@ fn respond(
     let mut leaders = HashMap::new();
     for (asked, taken) in asked.into_iter().zip(taken) {
         let error_code = taken.error.as_ref().map_or(code::NONE, errors::read);
-        // Where what is closed ends is not where the log ends: whoever reads up to the high watermark must not stop there.
-        let whole = asked.state.as_ref().is_ok_and(|following| following.source.reaches_log_end());
-        let high_watermark = taken.news.filter(|_| whole).map_or(-1, |news| news.high_watermark);
+        let high_watermark = taken.news.map_or(-1, |news| news.high_watermark);
         let moved = matches!(error_code, code::NOT_LEADER_OR_FOLLOWER | code::FENCED_LEADER_EPOCH);
         let current_leader = match asked.partition.filter(|_| moved) {
             Some(partition) => leaders.entry(partition).or_insert_with(|| leader(session, partition)).clone(),
@@ -524,7 +535,7 @@ fn respond(
             partition_index: asked.request.partition,
             error_code,
             high_watermark,
-            last_stable_offset: taken.news.filter(|_| whole).map_or(-1, |news| news.last_stable),
+            last_stable_offset: taken.news.map_or(-1, |news| news.last_stable),
             log_start_offset: taken.news.map_or(-1, |news| news.log_start),
             current_leader,
             aborted_transactions: committed.then(|| taken.aborted.iter().map(to_wire).collect()),

@@ -122,9 +122,9 @@ fn describe(
     topic: &TopicRecord,
     include_operations: bool,
 ) -> metadata::Topic {
-    let copies = topic.settings.quorum.write;
     let partitions = state.placed(topic).zip(0i32..).map(|(record, index)| {
-        let Placement { error_code, leader, epoch, replicas, in_sync } = placement(state, brokers, record, copies);
+        let Placement { error_code, leader, epoch, replicas, in_sync } =
+            placement(state, brokers, record, &topic.settings);
         metadata::Partition {
             error_code,
             partition_index: index,

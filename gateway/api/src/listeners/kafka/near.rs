@@ -1,136 +1,122 @@
-//! Reads in the client's zone (KIP-392). What is closed of a partition can be read at any gateway: its owner sends a consumer of
-//! another zone to a gateway there, and that one sends it back for what is not closed, or what it has not heard of yet.
-//!
-//! ```text
-//!   consumer in b ── fetch 0 ────> owner, zone a        "read at the gateway in b"
-//!                 ── fetch 0.. ──> gateway, zone b      records of closed segments
-//!                 ── fetch n ────> gateway, zone b      OFFSET_NOT_AVAILABLE: behind all that is closed
-//!                 ── fetch n ────> owner, zone a        records of the segment that is written
-//! ```
-//! Whether an offset is out of range is for the owner alone to say (R17).
+//! Follower fetching (KIP-392): which gateways serve a partition, and to which of them its leader redirects a consumer.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use esker_gateway_data::read::{ReadSource, closed_end};
-use esker_gateway_data::storage::partition::News;
-use esker_metadata_core::{PartitionRecord, State};
-use esker_types::error::ErrorInfo;
-use esker_types::{ErrorCode, Offset, PartitionId};
+use esker_gateway_data::read::follow::{Followed, follow};
+use esker_gateway_data::storage::partition::Handle;
+use esker_metadata_core::{PartitionRecord, State, TopicSettings};
+use esker_types::random::Rng;
+use esker_types::{Epoch, PartitionId};
 
-use super::brokers::{Broker, broker};
+use super::brokers::{Broker, broker_id, brokers};
 use super::session::Session;
 
-/// Consumers of older versions stay at the owner: librdkafka 2.0.2, which speaks no later one, takes OFFSET_NOT_AVAILABLE for a
-/// replica that is about to catch up, and asks it again and again.
-pub const FETCH_VERSION_MIN: i16 = 12;
-/// A client that was sent away and comes back is served by the owner for so long: where it was sent it could not read, or it
-/// has read to the end. librdkafka does not like to be sent away more often either.
-const BACK: Duration = Duration::from_secs(60);
-/// Partitions of one connection that are remembered for that: some 50 bytes each. Clients are not sent away for more at a time.
-const SENT_MAX: usize = 10_000;
+/// The first version of Fetch with a preferred read replica.
+pub const FETCH_VERSION_MIN: i16 = 11;
+/// A consumer that returns sooner could not read at its follower. It stays at the leader for the rest of this time.
+const REDIRECTED: Duration = Duration::from_secs(60);
+/// Clients return from a follower after this time by default, and are assigned again. So are those that were assigned to the leader.
+const ASSIGNED: Duration = Duration::from_secs(300);
+/// Until the next search for a consumer that had no choice.
+const UNASSIGNED: Duration = Duration::from_secs(5);
 
-/// Where the client of one connection was sent away, and when.
+/// The partitions that one connection reads at their leader for now. It has at most one entry for each partition of this gateway.
 #[derive(Debug, Default)]
-pub struct Sent {
-    at: HashMap<PartitionId, Instant>,
+pub struct Stays {
+    until: HashMap<PartitionId, (Epoch, Instant)>,
 }
 
-impl Sent {
-    /// Whether the client was sent away for this partition not long ago, and came back.
-    fn is_back(&self, partition: PartitionId, now: Instant) -> bool {
-        self.at.get(&partition).is_some_and(|at| recent(*at, now))
+impl Stays {
+    fn contains(&self, partition: PartitionId, epoch: Epoch, now: Instant) -> bool {
+        self.until.get(&partition).is_some_and(|(of, until)| *of == epoch && now < *until)
     }
 
-    /// Whether the client may be sent away for this partition now; then it is.
-    fn leave(&mut self, partition: PartitionId, now: Instant) -> bool {
-        if self.is_back(partition, now) {
-            return false;
+    fn insert(&mut self, partition: PartitionId, epoch: Epoch, now: Instant, time: Duration) {
+        if self.until.len() == self.until.capacity() {
+            self.until.retain(|_, (_, until)| now < *until);
         }
-        if self.at.len() >= SENT_MAX {
-            self.at.retain(|_, at| recent(*at, now));
-        }
-        let room = self.at.len() < SENT_MAX;
-        if room {
-            self.at.insert(partition, now);
-        }
-        room
+        self.until.insert(partition, (epoch, now + time));
     }
 }
 
-fn recent(at: Instant, now: Instant) -> bool {
-    now.saturating_duration_since(at) < BACK
-}
-
-/// The broker at which a consumer in the zone `rack` should read `offset` of a partition that is ours. None: here.
-pub fn elsewhere(
-    session: &Session,
-    sent: &mut Sent,
-    rack: &str,
-    partition: PartitionId,
-    offset: Offset,
-) -> Option<i32> {
-    let gateway = session.gateway();
-    if rack.is_empty() || rack == gateway.config.zone {
-        return None;
-    }
-    // Those who stay ask with every fetch: the list of gateways is looked at for the others alone.
-    let now = Instant::now();
-    if sent.is_back(partition, now) {
-        return None;
-    }
-    let broker = gateway.cluster.view.read(|state| {
-        let record = state.partition(partition).filter(|record| is_closed(state, record, offset))?;
-        nearest(session, state, rack, record.id)
-    })?;
-    let sent = sent.leave(partition, now);
-    if sent {
-        gateway.telemetry.metrics.kafka_sent_near.inc();
-    }
-    sent.then_some(broker.id)
-}
-
-/// There is a closed segment at `offset`, not a gap that only the owner knows how to pass.
-fn is_closed(state: &State, record: &PartitionRecord, offset: Offset) -> bool {
-    closed_end(state, record, false).is_some_and(|end| offset < end)
-        && !record.lost.iter().any(|lost| (lost.from..lost.to).contains(&offset))
-}
-
-/// A gateway of the zone that takes clients and is to stay. Partitions spread over those that there are.
-fn nearest(session: &Session, state: &State, zone: &str, partition: PartitionId) -> Option<Broker> {
-    let mut found: Vec<Broker> = state
-        .gateways()
-        .filter(|gateway| gateway.zone == zone && !gateway.draining)
-        .filter_map(|gateway| broker(session, state, gateway))
-        .collect();
-    match found.len() {
-        0 => None,
-        count => Some(found.swap_remove((partition.0 % count as u64) as usize)),
-    }
-}
-
-/// What this gateway can serve of a partition that another one owns, to a consumer in its own zone: what is closed, by its copy
-/// of the metadata. None: nothing.
-pub async fn source(
-    session: &Session,
-    (rack, committed): (&str, bool),
+/// The gateways that serve a partition, the leader first: `esker.read.gateways` in each of as many zones as it has replicas.
+pub fn readers<'a>(
+    state: &State,
+    brokers: &'a [Broker],
     record: &PartitionRecord,
-    offset: Offset,
-) -> Option<ReadSource> {
-    let gateway = session.gateway();
-    if rack.is_empty() || rack != gateway.config.zone || gateway.cluster.is_ours(record.id) {
-        return None;
+    settings: &TopicSettings,
+) -> Vec<&'a Broker> {
+    let id = record.owner.as_ref().filter(|_| state.has_live_owner(record)).map(|owner| broker_id(owner.gateway));
+    let Some(leader) = brokers.iter().find(|broker| Some(broker.id) == id) else { return Vec::new() };
+    let per_zone = usize::from(settings.read_gateways());
+    let is_candidate = |broker: &&Broker| match broker.rack == leader.rack {
+        true => per_zone > 1 && broker.id != leader.id,
+        false => broker.rack.is_some(),
+    };
+    let has_replica = |broker: &Broker| {
+        let open = record.open.as_ref().map(|open| &open.members);
+        let members = open.or_else(|| Some(&state.chain(record.id).next_back()?.members)).into_iter().flatten();
+        members
+            .filter_map(|member| state.bookie(member.bookie))
+            .any(|bookie| Some(&bookie.zone) == broker.rack.as_ref())
+    };
+    let mut candidates: Vec<&Broker> = brokers.iter().filter(|broker| broker.follows).filter(is_candidate).collect();
+    // Rendezvous hashing: few partitions change their follower when a gateway comes or goes.
+    candidates.sort_by_cached_key(|broker| (!has_replica(broker), Rng::stream(record.id.0, broker.id as u64).u64()));
+    let (mut readers, mut zones) = (vec![leader], 1);
+    for broker in candidates {
+        match readers.iter().filter(|reader| reader.rack == broker.rack).count() {
+            0 if zones < settings.quorum.write => zones += 1,
+            count if (1..per_zone).contains(&count) => {}
+            _ => continue,
+        }
+        readers.push(broker);
     }
-    ReadSource::closed_segments(&gateway.read, record, committed, offset).await
+    readers
 }
 
-/// Sends the client back to the owner, as a follower does that is behind.
-pub fn back(offset: Offset, news: News) -> ErrorInfo {
-    let News { log_start, high_watermark, .. } = news;
-    let message = format!(
-        "offset {offset} is outside the closed segments [{log_start}, {high_watermark}): fetch from the leader"
-    );
-    ErrorInfo::new(ErrorCode::OffsetNotAvailable, message)
+/// The broker at which a consumer in the zone `rack` should read a partition that this gateway leads. None: here.
+pub fn redirect(session: &Session, stays: &mut Stays, rack: &str, handle: &Handle, epoch: Epoch) -> Option<i32> {
+    let gateway = session.gateway();
+    if (rack.is_empty() || rack == gateway.config.zone) && handle.rules().read_gateways <= 1 {
+        return None;
+    }
+    let now = Instant::now();
+    if stays.contains(handle.id, epoch, now) {
+        return None;
+    }
+    let (leader, candidates) = gateway.cluster.view.read(|state| {
+        let brokers = brokers(session, state);
+        let readers = readers(state, &brokers, state.partition(handle.id)?, &state.topic(handle.topic)?.settings);
+        let leader = readers.first()?;
+        let zone = &readers.iter().find(|reader| reader.rack.as_deref() == Some(rack)).unwrap_or(leader).rack;
+        Some((
+            leader.id,
+            readers.iter().filter(|reader| reader.rack == *zone).map(|reader| reader.id).collect::<Vec<_>>(),
+        ))
+    })?;
+    let mut assigned = handle.assigned_consumers.lock();
+    let turn = assigned.entry(*candidates.iter().min()?).or_default();
+    *turn += 1;
+    let follower = Some(candidates[*turn % candidates.len()]).filter(|chosen| *chosen != leader);
+    let time = match follower {
+        Some(_) => REDIRECTED,
+        None if candidates.len() > 1 => ASSIGNED,
+        None => UNASSIGNED,
+    };
+    stays.insert(handle.id, epoch, now, time);
+    follower.inspect(|_| _ = gateway.telemetry.metrics.kafka_sent_near.inc())
+}
+
+/// Follows the partition if its leader could have redirected the consumer here. Other consumers have outdated metadata.
+pub fn follower(session: &Session, rack: Option<&str>, record: &PartitionRecord) -> Option<Arc<Followed>> {
+    let gateway = session.gateway();
+    let is_spread = |state: &State| state.topic(record.topic).is_some_and(|topic| topic.settings.read_gateways() > 1);
+    let is_expected = rack
+        .is_some_and(|rack| (!rack.is_empty() && rack == gateway.config.zone) || gateway.cluster.view.read(is_spread));
+    is_expected.then(|| follow(&gateway.read, record))?
 }
 
 #[cfg(test)]
@@ -138,23 +124,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_comes_back_stays_for_a_while() {
-        let (mut sent, now) = (Sent::default(), Instant::now());
-        let (one, two) = (PartitionId(1), PartitionId(2));
-        assert!(sent.leave(one, now) && sent.leave(two, now));
-        assert!(sent.is_back(one, now) && !sent.is_back(PartitionId(3), now));
-        assert!(!sent.is_back(one, now + BACK));
-        assert!(!sent.leave(one, now) && !sent.leave(one, now + BACK - Duration::from_millis(1)));
-        assert!(sent.leave(one, now + BACK), "a minute later it may have caught up, and fallen back again");
-        assert!(!sent.leave(one, now + BACK));
+    fn a_stay_ends_with_its_time_or_its_epoch() {
+        let (mut stays, now, id) = (Stays::default(), Instant::now(), PartitionId(1));
+        stays.insert(id, Epoch(1), now, REDIRECTED);
+        assert!(stays.contains(id, Epoch(1), now + REDIRECTED / 2));
+        assert!(!stays.contains(id, Epoch(1), now + REDIRECTED) && !stays.contains(id, Epoch(2), now));
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
-        let (mut sent, now) = (Sent::default(), Instant::now());
-        assert!((0..SENT_MAX as u64).all(|id| sent.leave(PartitionId(id), now)));
-        assert!(!sent.leave(PartitionId(u64::MAX), now), "full: read here");
-        assert!(sent.leave(PartitionId(u64::MAX), now + BACK));
-        assert_eq!(sent.at.len(), 1, "those before are forgotten");
+    fn stays_that_have_ended_are_removed() {
+        let (mut stays, now) = (Stays::default(), Instant::now());
+        (0..10_000).for_each(|n: u32| stays.insert(PartitionId(n.into()), Epoch(1), now + REDIRECTED * n, REDIRECTED));
+        assert!(stays.until.len() < 10);
     }
 }

@@ -93,12 +93,8 @@ impl Replays {
         offset: Offset,
         bytes_max: usize,
     ) -> Option<Ready> {
-        // Cached entries of another leader's partition can be from this gateway's own term, and never acknowledged.
-        if !source.is_leader() {
-            return None;
-        }
         let mut entries =
-            self.scheduler.path.storage.tail.read(source.partition(), offset, news.high_watermark, bytes_max)?;
+            self.scheduler.path.storage.tail.read(source.cache_key()?, offset, news.high_watermark, bytes_max)?;
         if committed {
             CachedEntry::hide_aborted(&mut entries);
         }

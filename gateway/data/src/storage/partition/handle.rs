@@ -1,4 +1,4 @@
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, broadcast, watch};
 
+use esker_gateway_core::follow::Mark;
 use esker_gateway_core::partition::Phase;
 use esker_gateway_core::producers::Transactions;
 use esker_types::{Epoch, Offset, PartitionId, Time, TopicId};
@@ -43,6 +44,8 @@ pub struct Handle {
     pub mirror_report: Mutex<Option<Box<MirrorReport>>>,
     /// Mirror streams that were opened so far.
     pub mirror_streams: AtomicU64,
+    /// Consumers that were assigned to a gateway so far, by the lowest broker id among their candidates.
+    pub assigned_consumers: Mutex<BTreeMap<i32, usize>>,
 }
 
 /// What readers and producers wait for. Within an epoch it moves forward only.
@@ -58,6 +61,11 @@ pub struct News {
     pub decided: Offset,
     /// The log can hold records of an aborted transaction.
     pub has_aborted: bool,
+    /// For followers: see the fields of [`Mark`].
+    pub segment: u64,
+    pub lac: u64,
+    pub aborted_to: Offset,
+    pub trimmed: Offset,
     /// Inclusive.
     pub log_start: Offset,
     /// The partition is no longer ours; the handle will never change again.
@@ -68,24 +76,13 @@ pub struct News {
 
 impl Handle {
     pub fn new(id: PartitionId, topic: TopicId, room: usize) -> Self {
-        let news = News {
-            phase: Phase::Idle,
-            epoch: Epoch(0),
-            high_watermark: 0,
-            last_stable: 0,
-            decided: 0,
-            has_aborted: false,
-            log_start: 0,
-            gone: false,
-            deleted: false,
-        };
         Self {
             id,
             topic,
             queue: QueueSlot::default(),
             rules: RwLock::default(),
             room: Arc::new(Semaphore::new(room)),
-            news: watch::Sender::new(news),
+            news: watch::Sender::new(News::IDLE),
             state_bytes: AtomicUsize::new(0),
             open_bytes: AtomicU64::new(0),
             oldest: AtomicU64::new(u64::MAX),
@@ -94,6 +91,7 @@ impl Handle {
             counters: OnceLock::new(),
             before_loss: Mutex::default(),
             mirror_report: Mutex::default(),
+            assigned_consumers: Mutex::default(),
             mirror_streams: AtomicU64::new(0),
         }
     }
@@ -149,7 +147,7 @@ impl Handle {
         self.oldest.store(oldest.map_or(u64::MAX, |at| at.0), Ordering::Relaxed);
     }
 
-    /// Called by the owning shard only.
+    /// Only the owning shard changes fields other than `trimmed`.
     pub fn publish(&self, change: impl FnOnce(&mut News)) {
         self.news.send_if_modified(|news| {
             let before = *news;
@@ -160,7 +158,37 @@ impl Handle {
     }
 }
 
+impl From<Mark> for News {
+    fn from(mark: Mark) -> Self {
+        let (Mark { high_watermark, last_stable, log_start, .. }, epoch) = (mark, Epoch(mark.epoch));
+        let (phase, has_aborted) = (Phase::Ready { epoch }, mark.aborted_to > 0);
+        Self { phase, epoch, high_watermark, last_stable, has_aborted, log_start, ..Self::IDLE }
+    }
+}
+
 impl News {
+    pub const IDLE: Self = Self {
+        phase: Phase::Idle,
+        epoch: Epoch(0),
+        high_watermark: 0,
+        last_stable: 0,
+        decided: 0,
+        has_aborted: false,
+        segment: 0,
+        lac: 0,
+        aborted_to: 0,
+        trimmed: 0,
+        log_start: 0,
+        gone: false,
+        deleted: false,
+    };
+
+    pub fn mark(&self, PartitionId(partition): PartitionId) -> Mark {
+        let Self { segment, lac, high_watermark, last_stable, log_start, aborted_to, trimmed, .. } = *self;
+        let epoch = if self.is_ready() && !self.deleted { self.epoch.0 } else { 0 };
+        Mark { partition, epoch, segment, lac, high_watermark, last_stable, log_start, aborted_to, trimmed }
+    }
+
     pub fn is_ready(&self) -> bool {
         !self.gone && matches!(self.phase, Phase::Ready { .. })
     }

@@ -21,6 +21,8 @@ pub struct BatchRules {
     pub timers: bool,
     /// The topic is deleted and in its grace period.
     pub deleted: bool,
+    /// `esker.read.gateways`.
+    pub read_gateways: u8,
 }
 
 impl BatchRules {
@@ -33,6 +35,7 @@ impl BatchRules {
             compression: compression_of(effective.compression_type),
             keyed: effective.cleanup_policy.compacts(),
             timers: topic.settings.forwarding().is_some(),
+            read_gateways: topic.settings.read_gateways(),
             deleted: topic.trashed.is_some(),
         }
     }

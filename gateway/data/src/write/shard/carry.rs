@@ -28,6 +28,8 @@ struct Collected {
     completions: Vec<(Ticket, Result<Completed, Refusal>)>,
     high_watermark: Option<Offset>,
     phase: Option<Phase>,
+    /// The segment and the LAC of the newest acked entry.
+    newest: Option<(u64, u64)>,
 }
 
 impl Shard {
@@ -61,18 +63,21 @@ impl Shard {
         while let Some(effect) = slot.core.poll() {
             self.carry(now, id, slot, effect, &mut collected);
         }
-        let Collected { completions, high_watermark, phase } = collected;
+        let Collected { completions, high_watermark, phase, newest } = collected;
         // Raised by a command of ours or, while another gateway owned the partition, by one of its.
         let (log_start, last_stable, decided) =
             slot.core.bounds().map_or((0, 0, 0), |bounds| (bounds.log_start, bounds.last_stable, bounds.decided));
         let has_aborted = slot.core.may_have_aborted();
-        let epoch = slot.core.epoch();
+        let (epoch, aborted_to) = (slot.core.epoch(), slot.core.aborted_to());
         slot.handle.publish(|news| {
             // An undelete lowers the log start with a new epoch (R72).
             if let Some(info) = slot.core.info().filter(|_| epoch.is_some_and(|epoch| epoch != news.epoch)) {
                 news.log_start = news.log_start.min(info.record.log_start);
                 news.last_stable = news.decided.max(news.log_start);
+                news.lac = 0;
             }
+            (news.segment, news.lac) = newest.unwrap_or((news.segment, news.lac));
+            news.aborted_to = news.aborted_to.max(aborted_to);
             news.decided = news.decided.max(decided);
             news.epoch = epoch.unwrap_or(news.epoch);
             news.high_watermark = high_watermark.unwrap_or(news.high_watermark);
@@ -114,7 +119,10 @@ impl Shard {
             Effect::SendAdd(add) => services.bookies.add(&add),
             Effect::SendFence { member, segment, epoch } => services.bookies.fence(member, segment, epoch),
             Effect::Complete { ticket, result } => collected.completions.push((ticket, result)),
-            Effect::Committed(entry) => self.committed(id, &entry),
+            Effect::Committed(entry) => {
+                collected.newest = Some((entry.header.segment.n, entry.header.entry + 1));
+                self.committed(id, &entry);
+            }
             Effect::Suspect(member) => self.penalties.penalise(now, member.bookie),
             Effect::HighWatermark(offset) => collected.high_watermark = Some(offset),
             Effect::Phase(phase) => {

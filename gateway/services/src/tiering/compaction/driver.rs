@@ -102,7 +102,7 @@ impl Compactor {
             self.propose(vec![begin.into()]).await?;
         }
         // Before the commit: afterwards nothing says which of the cached records were aborted.
-        self.gateway.storage.tail.trim(record.id, run.last().end_offset);
+        self.gateway.storage.trim_tail(record.id, run.last().end_offset);
         if run.segments[0].row().is_none() {
             return Ok(Outcome::Objects(run));
         }

@@ -122,7 +122,7 @@ impl Compactor {
             return Ok(None);
         }
         // Before the commit: afterwards nothing says which of the cached records were aborted.
-        self.gateway.storage.tail.trim(record.id, segment.summary().end_offset);
+        self.gateway.storage.trim_tail(record.id, segment.summary().end_offset);
         let run = Run { segments: vec![segment], is_anchor: true, kept: Kept::default() };
         Ok(Some((Arc::new(Mutex::new(Cleaner::erasing(below))), run)))
     }
