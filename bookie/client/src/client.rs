@@ -1,9 +1,11 @@
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use esker_bookie_core::owner::{Add, AddAnswer, FenceAnswer};
+use esker_bookie_core::wire::StageId;
 use esker_net::{BoxFuture, Network, Pool};
 use esker_types::{BookieId, Epoch, InstanceId, Member, SegmentId};
 use parking_lot::RwLock;
@@ -129,10 +131,15 @@ impl BookieClient {
 
     /// Sends one ADD. Never blocks and never fails: a lost one is told by [`BookieEvent::Link`] with `up = true`.
     pub fn add(&self, add: &Add) {
+        self.add_without(add, &[]);
+    }
+
+    /// Leaves out the ranges of the entry that are staged at the bookie.
+    pub fn add_without(&self, add: &Add, staged: &[(Range<usize>, StageId)]) {
         let adds = &self.bookie(add.member.bookie).adds;
         // Multiplicative hashing: a gateway often leads every second or third partition.
         let spread = add.segment.partition.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-        adds[((spread * adds.len() as u64) >> 32) as usize].push(add);
+        adds[((spread * adds.len() as u64) >> 32) as usize].push(add, staged);
     }
 
     /// Asks for a fence; items for one bookie that come while an earlier request is under way travel together.

@@ -5,10 +5,11 @@
 //! and `Link { up: true }` asks the owners to send again once there is room.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use esker_bookie_core::owner::{Add, AddAnswer, AddAnswerKind};
-use esker_bookie_core::wire::{self, AddStatus, AddStatusKind};
+use esker_bookie_core::wire::{self, AddStatus, AddStatusKind, StageId};
 use esker_net::{FrameReceiver, FrameSender, TrySendError};
 use esker_types::backoff;
 use esker_types::{BookieId, Frame, InstanceId, Role, opcode};
@@ -74,7 +75,8 @@ impl AddConnection {
         self.shared.queue.lock().down
     }
 
-    pub fn push(&self, add: &Add) {
+    pub fn push(&self, add: &Add, staged: &[(Range<usize>, StageId)]) {
+        let to_frame = |add: &Add| wire::Add::from(add).to_frame_without(0, staged);
         let link = {
             let mut queue = self.shared.queue.lock();
             queue.instances.insert(add.member.instance);
@@ -214,20 +216,6 @@ async fn receive(client: &Weak<Inner>, rx: &mut FrameReceiver) {
         let Some(client) = client.upgrade() else { return };
         client.sink.deliver(BookieEvent::Add(answer(&status))).await;
     }
-}
-
-fn to_frame(add: &Add) -> Frame {
-    let request = wire::Add {
-        instance: add.member.instance,
-        segment: add.segment,
-        entry: add.entry.header.entry,
-        req_epoch: add.req_epoch,
-        lac: add.lac,
-        crc: add.entry.crc(),
-        recovery: add.recovery,
-        bytes: add.entry.bytes.clone(),
-    };
-    request.to_frame(0)
 }
 
 fn answer(status: &AddStatus) -> AddAnswer {

@@ -197,6 +197,7 @@ impl Server {
             room: room.clone(),
             board: board.clone(),
             read_bytes_max,
+            stage: Mutex::new(esker_bookie_core::wire::Stage::new(service::STAGE_BYTES)),
             started: std::time::Instant::now(),
             tail: tail::Tail::new(config.read.tail_cache.as_usize()),
             survey,

@@ -4,17 +4,21 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use esker_bookie_core::bookie::ConnId;
-use esker_bookie_core::wire::{Add, BookieMode, FenceRequest, Read, StatusResponseMessage, WireError};
+use esker_bookie_core::wire::{Add, BookieMode, FenceRequest, Read, Stage, StatusResponseMessage, WireError};
 use esker_metadata_client::Board;
 use esker_net::{BoxFuture, ConnectionCtx, Service, TrySendError, refusal, unknown_opcode};
 use esker_types::error::ErrorInfo;
-use esker_types::opcode::{CONDITIONS, bookie as opcode};
-use esker_types::{ErrorCode, Frame, Role, Time};
+use esker_types::opcode::{CONDITIONS, STAGE, bookie as opcode};
+use esker_types::{AllRules, ErrorCode, Frame, Role, Time};
+use parking_lot::Mutex;
 
 use super::disk_room::DiskRoom;
 use super::survey::Survey;
 use super::tail::Tail;
 use crate::journal::{Journal, ReadRefused, Stopped};
+
+/// Staged records normally wait for less than 100 ms.
+pub(super) const STAGE_BYTES: usize = 256 << 20;
 
 pub(super) struct BookieService {
     pub journal: Journal,
@@ -24,6 +28,7 @@ pub(super) struct BookieService {
     pub survey: Survey,
     pub started: Instant,
     pub tail: Tail,
+    pub stage: Mutex<Stage>,
 }
 
 impl Service for BookieService {
@@ -41,6 +46,10 @@ impl Service for BookieService {
                         Some(Frame { payload: self.tail.read(self.now(), &request).await, ..frame.answer(&()) })
                     }
                     Err(error) => bad_request(&frame, &error.into()),
+                },
+                STAGE => match self.stage.lock().on_request(self.now(), &frame) {
+                    Ok(()) => Some(frame.answer(&())),
+                    Err(error) => bad_request(&frame, &error),
                 },
                 opcode::STATUS => Some(frame.answer(&self.status())),
                 opcode::SURVEY | opcode::INVENTORY => self.survey.handle(ctx, frame).await,
@@ -84,7 +93,7 @@ impl BookieService {
     fn not_allowed(&self, ctx: &ConnectionCtx, frame: &Frame) -> Option<ErrorInfo> {
         let role = ctx.peer.role;
         let allowed = match frame.opcode {
-            opcode::ADD | opcode::FENCE | opcode::TAIL => role == Role::Gateway,
+            opcode::ADD | opcode::FENCE | opcode::TAIL | STAGE => role == Role::Gateway,
             opcode::READ => matches!(role, Role::Gateway | Role::Bookie | Role::Admin),
             _ => role != Role::Client,
         };
@@ -95,10 +104,11 @@ impl BookieService {
     }
 
     async fn add(&self, ctx: &ConnectionCtx, frame: Frame) -> Option<Frame> {
-        let add = match Add::from_frame(&frame) {
-            Ok(add) => add,
-            Err(error) => return bad_request(&frame, &error),
-        };
+        let add =
+            match Add::from_frame_with::<AllRules>(&frame, |rest, omitted| self.stage.lock().complete(rest, omitted)) {
+                Ok(add) => add,
+                Err(error) => return bad_request(&frame, &error),
+            };
         self.tail.on_add(self.now(), &add);
         match self.journal.add(ConnId(ctx.id), add).await {
             Ok(()) => None,

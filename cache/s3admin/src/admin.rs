@@ -142,7 +142,7 @@ impl Admin {
         match found.map_err(|e| Error::new("read the versioning setting", &e)) {
             Ok(found) if found.status() == Some(&BucketVersioningStatus::Enabled) => Ok(StepResult::Warning(
                 "on: deleted objects stay and cost as old versions; suspend it, or where Object Lock needs it expire old \
-                 versions by a lifecycle rule"
+                 versions by a lifecycle rule. With esker.replication.path=bucket, spool/ would keep a second copy of every record"
                     .to_owned(),
             )),
             Ok(_) => Ok(StepResult::Already("off, as it should be".to_owned())),

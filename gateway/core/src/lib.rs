@@ -14,4 +14,5 @@ pub mod partition;
 pub mod pattern;
 pub mod producers;
 pub mod queue;
+pub mod spool;
 pub mod transactions;

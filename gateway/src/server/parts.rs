@@ -30,6 +30,7 @@ use esker_gateway_data::write::producer_ids::ProducerIds;
 use esker_gateway_data::write::shard::proposer::{self, Proposer};
 use esker_gateway_data::write::shard::transfers::Transfers;
 use esker_gateway_data::write::shard::{self, Services, Shards};
+use esker_gateway_data::write::spool::Spool;
 use esker_gateway_services::monitoring::conditions;
 use esker_gateway_services::tiering::compaction::passes::Passes;
 use esker_gateway_services::tiering::{compaction, offload};
@@ -165,6 +166,7 @@ impl Parts {
             admission: admission.clone(),
         });
         let write = WritePath {
+            spool: Arc::new(Spool::new(&config, clock, cluster.clone(), storage.clone(), metrics.clone())),
             shards,
             asks,
             producer_ids: ProducerIds::default(),

@@ -1,8 +1,12 @@
+use std::ops::Range;
+
 use bytes::Bytes;
 use esker_types::entry::ENTRY_HEADER_LEN;
-use esker_types::{EntryHeader, EntryId, Epoch, Frame, InstanceId, PartitionId, SegmentId, checksum, opcode};
+use esker_types::{
+    AllRules, EntryHeader, EntryId, Epoch, Frame, InstanceId, PartitionId, Rule, Rules, SegmentId, checksum, opcode,
+};
 
-use super::{ENTRY_BYTES_MAX, WireError, instance_bytes, instance_from};
+use super::{ENTRY_BYTES_MAX, Omitted, StageId, WireError, instance_bytes, instance_from, omit};
 
 /// ADD: store one entry (R5). Answered by [`AddStatus`], not one to one: an OK speaks for all entries below `next`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,10 +45,33 @@ pub struct AddMessage {
     pub crc: u32,
     #[prost(bool, tag = "8")]
     pub recovery: bool,
+    #[prost(message, repeated, tag = "9")]
+    pub omitted: Vec<Omitted>,
+}
+
+impl From<&crate::owner::Add> for Add {
+    fn from(add: &crate::owner::Add) -> Self {
+        Self {
+            instance: add.member.instance,
+            segment: add.segment,
+            entry: add.entry.header.entry,
+            req_epoch: add.req_epoch,
+            lac: add.lac,
+            crc: add.entry.crc(),
+            recovery: add.recovery,
+            bytes: add.entry.bytes.clone(),
+        }
+    }
 }
 
 impl Add {
     pub fn to_frame(&self, request_id: u64) -> Frame {
+        self.to_frame_without(request_id, &[])
+    }
+
+    /// Leaves out the ranges of the entry that are staged at the bookie.
+    pub fn to_frame_without(&self, request_id: u64, staged: &[(Range<usize>, StageId)]) -> Frame {
+        let (payload, omitted) = omit(&self.bytes, staged);
         let message = AddMessage {
             instance: instance_bytes(self.instance),
             partition: self.segment.partition.0,
@@ -54,13 +81,23 @@ impl Add {
             lac: self.lac,
             crc: self.crc,
             recovery: self.recovery,
+            omitted,
         };
-        Frame::new(opcode::bookie::ADD, request_id, &message).with_payload(self.bytes.clone())
+        Frame { payload, ..Frame::new(opcode::bookie::ADD, request_id, &message) }
     }
 
     /// Parses and verifies an ADD: CRC over all bytes (the bookie's only pass over them), and that the entry's own
     /// header names the same segment and number as the request.
     pub fn from_frame(frame: &Frame) -> Result<Self, WireError> {
+        Self::from_frame_with::<AllRules>(frame, |_, _| None)
+    }
+
+    /// `complete` fills in staged records. If they are missing or wrong, the result is an empty entry beyond the end of every
+    /// segment. The bookie responds to that with GAP, in the order of its queue, and the leader resends the whole entry.
+    pub fn from_frame_with<R: Rules>(
+        frame: &Frame,
+        complete: impl FnOnce(&[u8], &[Omitted]) -> Option<Bytes>,
+    ) -> Result<Self, WireError> {
         let message: AddMessage = frame.decode_control()?;
         let add = Self {
             instance: instance_from(&message.instance)?,
@@ -72,8 +109,12 @@ impl Add {
             recovery: message.recovery,
             bytes: frame.payload_bytes(),
         };
-        add.verify()?;
-        Ok(add)
+        if message.omitted.is_empty() {
+            return add.verify().map(|()| add);
+        }
+        let whole = complete(&add.bytes, &message.omitted).map(|bytes| Self { bytes, ..add });
+        let verified = whole.filter(|whole| whole.verify().is_ok() || !R::holds(Rule::StagedIsVerified));
+        Ok(verified.unwrap_or(Self { entry: EntryId::MAX, bytes: Bytes::new(), ..add }))
     }
 
     pub fn verify(&self) -> Result<(), WireError> {

@@ -6,6 +6,7 @@
 mod add;
 mod fence;
 mod read;
+mod stage;
 mod status;
 mod survey;
 mod tail;
@@ -16,6 +17,7 @@ pub use fence::{
     FenceResultMessage, FenceVerdict,
 };
 pub use read::{Read, ReadMessage, ReadResponse, ReadResponseMessage, ReadStatus};
+pub use stage::{Omitted, Stage, StageId, StageRequest, omit};
 pub use status::{BookieMode, StatusRequestMessage, StatusResponseMessage};
 pub use survey::{INVENTORY_PAGE, InventoryRequest, InventoryResponse, StoredSegment, SurveyRequest, SurveyResponse};
 pub use tail::{TAIL_RANGES_MAX, TailRange, TailRequest, split_entries};

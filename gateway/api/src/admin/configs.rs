@@ -4,6 +4,7 @@ use esker_gateway_data::cluster::unknown_topic;
 use esker_gateway_data::gateway::Gateway;
 use esker_gateway_data::security::auth::Resource;
 use esker_metadata_core::rights::Operation;
+use esker_metadata_core::settings::REPLICATION_PATH;
 use esker_metadata_core::{AlterBroker, AlterGroup, AlterTopic, Command, Setting};
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, GatewayId};
@@ -75,6 +76,7 @@ pub(super) fn command(
             check_topic_configs(caller.gateway, &settings)?;
             let topic = caller.gateway.cluster.view.read(|state| state.topic_by_name(&name).cloned());
             let topic = topic.ok_or_else(|| unknown_topic(&name))?;
+            check_replication_path(caller, &settings)?;
             let settings = forwarding::of_topic(caller, &name, topic.partitions.len(), settings)?;
             AlterTopic { topic: topic.id, settings, validate_only }.into()
         }
@@ -95,4 +97,15 @@ pub(super) fn check_topic_configs(gateway: &Gateway, settings: &[Setting]) -> Re
     let why =
         "remote.storage.enable=true needs a bucket: name one under objects.url in the gateways' configuration files";
     Err(ErrorInfo::new(ErrorCode::InvalidConfig, why))
+}
+
+/// The metadata quorum does not know whether gateways have a bucket.
+pub(super) fn check_replication_path(caller: Caller<'_>, changes: &[Setting]) -> Result<(), ErrorInfo> {
+    let needs_bucket =
+        |change: &Setting| change.name == REPLICATION_PATH && change.value.as_deref().map(str::trim) == Some("bucket");
+    if caller.gateway.storage.bucket.is_none() && changes.iter().any(needs_bucket) {
+        let message = format!("{REPLICATION_PATH}=bucket needs a bucket: set objects.url on the gateways");
+        return Err(ErrorInfo::new(ErrorCode::InvalidConfig, message));
+    }
+    Ok(())
 }

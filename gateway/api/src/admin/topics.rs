@@ -105,6 +105,7 @@ pub(super) fn creation(caller: Caller<'_>, topic: NewTopic, validate_only: bool)
     configs::check_topic_configs(caller.gateway, &topic.configs)?;
     let default = caller.gateway.cluster.view.read(|state| state.cluster().map_or(1, |row| row.default_partitions));
     let partitions = topic.partitions.filter(|count| *count > 0).unwrap_or(default) as usize;
+    super::configs::check_replication_path(caller, &topic.configs)?;
     let settings = forwarding::of_topic(caller, &topic.name, partitions, topic.configs)?;
     Ok(CreateTopic {
         id: topic.id.map_or_else(|| random().map(TopicId::from_random), Ok)?,

@@ -64,6 +64,8 @@ impl Service for Internal {
                 opcode::gateway::TRANSACTION if role == Role::Gateway => self.transaction(&frame).await,
                 opcode::gateway::FOLLOW if role == Role::Gateway => Err(self.follow(ctx, &frame).await.err()?),
                 opcode::gateway::ABORTED if role == Role::Gateway => self.aborted(&frame).await,
+                opcode::gateway::UNSPOOL if role == Role::Gateway => self.unspool(&frame).await,
+                opcode::STAGE if role == Role::Gateway => self.stage(&frame),
                 opcode::gateway::NOTE if role == Role::Gateway => self.note(&frame).await,
                 opcode::gateway::CUT if role == Role::Gateway => self.cut(&frame).await,
                 opcode::gateway::RECOVERY_POINT if role == Role::Gateway => self.recovery_point(&frame).await,
@@ -84,6 +86,8 @@ impl Service for Internal {
                 | opcode::gateway::NEXT_RECORDS
                 | opcode::gateway::TRANSACTION
                 | opcode::gateway::NOTE
+                | opcode::gateway::UNSPOOL
+                | opcode::STAGE
                 | opcode::gateway::FOLLOW
                 | opcode::gateway::ABORTED
                 | opcode::gateway::CUT
@@ -130,6 +134,15 @@ impl Internal {
     async fn aborted(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {
         let list = leader::list_aborted(&self.gateway.read, decode(frame)?).await?;
         Ok(frame.answer(&()).with_payload(prost::Message::encode_to_vec(&list)))
+    }
+
+    async fn unspool(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {
+        Ok(frame.answer(&self.gateway.write.spool.unspool(decode(frame)?).await?))
+    }
+
+    fn stage(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {
+        let staged = self.gateway.write.spool.stage.lock().on_request(self.gateway.clock.now(), frame);
+        staged.map(|()| frame.answer(&())).map_err(|error| ErrorInfo::new(ErrorCode::InvalidRequest, error.to_string()))
     }
 
     async fn cut(&self, frame: &Frame) -> Result<Frame, ErrorInfo> {

@@ -43,6 +43,9 @@ pub struct Metrics {
     pub kafka_sent_near: Counter,
     pub kafka_near_bytes: Counter,
     pub follower_misses: Counter,
+    pub spooled_bytes: Counter,
+    pub spool_failures: Counter,
+    pub staged_bytes: Counter,
     pub appended_bytes: Counter,
     pub appended_entries: Counter,
     pub appends: Counter,
@@ -117,6 +120,9 @@ impl Metrics {
             kafka_sent_near "kafka_sent_near" "Partition fetches redirected to a follower";
             kafka_near_bytes "kafka_near_bytes" "Record bytes served to Kafka clients as a follower";
             follower_misses "follower_misses" "Reads of new entries by a follower that did not find them in the bookie's memory";
+            spooled_bytes "spooled_bytes" "Record bytes that reached other zones through the bucket";
+            spool_failures "spool_failures" "Spool objects that failed or were late, and whose records were replicated directly";
+            staged_bytes "staged_bytes" "Record bytes that the leader did not send to a bookie, because they were staged there";
             appended_bytes "appended_bytes" "Bytes of record batches acknowledged by an ack quorum";
             appended_entries "appended_entries" "Entries acknowledged by an ack quorum";
             appends "appends" "Batches received from producers";
@@ -208,6 +214,9 @@ impl Metrics {
             kafka_sent_near: Counter::default(),
             kafka_near_bytes: Counter::default(),
             follower_misses: Counter::default(),
+            spooled_bytes: Counter::default(),
+            spool_failures: Counter::default(),
+            staged_bytes: Counter::default(),
             appended_bytes: Counter::default(),
             appended_entries: Counter::default(),
             appends: Counter::default(),

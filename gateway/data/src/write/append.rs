@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use esker_gateway_core::queue::timer;
+use esker_gateway_core::spool::Staged;
 use esker_types::error::ErrorInfo;
 use esker_types::{ByteCount, ErrorCode};
 use esker_wire::batch::{Batch, BatchError, BatchHeader, BatchLimits, Compression, DecodeLimits};
@@ -11,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::WritePath;
 use super::timestamps::Window;
-use crate::storage::partition::Handle;
+use crate::storage::partition::{BatchRules, Handle};
 use crate::telemetry::usage::Amount;
 use crate::write::shard::{Append, Outcome, Room};
 
@@ -28,6 +29,8 @@ pub struct Submitted {
     pub append_time_ms: i64,
     /// What is stored of it, if it is.
     pub amount: Amount,
+    /// It waits for the spool.
+    pub is_delayed: bool,
 }
 
 /// A batch that is not taken.
@@ -52,12 +55,39 @@ pub struct Terms {
     pub transaction: Option<(Arc<str>, bool)>,
     /// A gateway built it. If its clock was too far ahead, the batch gets the append time instead of being rejected.
     pub forwarded: bool,
+    /// Set if an entry gateway has staged the batch as far as it could.
+    pub staged: Option<Staged>,
 }
 
 /// Checks a batch, waits for room and hands it to its shard. Batches of one caller arrive in the order of its calls.
 pub async fn submit(path: &WritePath, handle: &Arc<Handle>, batch: Bytes, terms: Terms) -> Result<Submitted, Refused> {
     let (arrived, now_ms) = (path.clock.now(), path.clock.wall_ms());
     let rules = handle.rules();
+    let (mut batch, append_time) = validate(path, rules, batch, &terms, now_ms).await?;
+    let append_time_ms = match append_time {
+        true => {
+            batch.stamp_append_time(now_ms);
+            now_ms
+        }
+        false => -1,
+    };
+    admit(path, handle, batch.bytes().len()).await?;
+    let amount = Amount::new(batch.bytes().len(), u64::from(batch.count()));
+    let outcome = hand_on(path, handle, batch, terms).await;
+    let outcome = outcome.ok_or_else(|| ErrorInfo::new(ErrorCode::ShuttingDown, "the gateway is stopping"))?;
+    path.metrics.appends.inc();
+    path.metrics.stages.admitted(path.clock.now().since(arrived));
+    Ok(Submitted { outcome, append_time_ms, amount, is_delayed: rules.through_bucket && !handle.delayed.is_empty() })
+}
+
+/// Returns the batch as the topic stores it, and whether it gets the append time. Validating the result again changes nothing.
+pub async fn validate(
+    path: &WritePath,
+    rules: BatchRules,
+    batch: Bytes,
+    terms: &Terms,
+    now_ms: i64,
+) -> Result<(Batch, bool), Refused> {
     let latest_ms = now_ms.saturating_add(rules.ahead_ms_max);
     let is_ahead = || BatchHeader::parse(&batch).is_ok_and(|header| header.largest_ts() > latest_ms);
     let append_time = rules.append_time || (terms.forwarded && is_ahead());
@@ -90,20 +120,7 @@ pub async fn submit(path: &WritePath, handle: &Arc<Handle>, batch: Bytes, terms:
     if let Some(wanted) = rules.compression.filter(|wanted| batch.header().compression() != Ok(*wanted)) {
         batch = recompress(path, batch, wanted, limits.bytes_max).await?;
     }
-    let append_time_ms = match append_time {
-        true => {
-            batch.stamp_append_time(now_ms);
-            now_ms
-        }
-        false => -1,
-    };
-    admit(path, handle, batch.bytes().len()).await?;
-    let amount = Amount::new(batch.bytes().len(), u64::from(batch.count()));
-    let outcome = hand_on(path, handle, batch, terms).await;
-    let outcome = outcome.ok_or_else(|| ErrorInfo::new(ErrorCode::ShuttingDown, "the gateway is stopping"))?;
-    path.metrics.appends.inc();
-    path.metrics.stages.admitted(path.clock.now().since(arrived));
-    Ok(Submitted { outcome, append_time_ms, amount })
+    Ok((batch, append_time))
 }
 
 /// Waits for the gateway's rate limit, for offload's backpressure and for the disk throttle.
@@ -134,10 +151,14 @@ pub async fn hand_on(
 ) -> Option<oneshot::Receiver<Outcome>> {
     let room = room(path, handle, batch.bytes().len()).await?;
     let (reply, outcome) = oneshot::channel();
-    let Terms { oldest, transaction, .. } = terms;
+    let Terms { oldest, transaction, staged, forwarded } = terms;
+    // A timer topic forwards one batch at a time, which the spool's latency would throttle.
+    let is_spooled = staged.is_none() && !forwarded && handle.rules().through_bucket;
+    let staging = is_spooled.then(|| path.spool.begin(handle.id, &batch, true)).flatten();
     handle.passed.taken(batch.bytes().len());
     let sent = path.clock.now();
-    let append = Append { handle: handle.clone(), batch, oldest, transaction, reply, room, sent };
+    let append = Append { handle: handle.clone(), batch, oldest, transaction, reply, room, sent, staged };
+    let Some(append) = handle.delayed.push(&path.shards, append, staging) else { return Some(outcome) };
     path.shards.append(append).await.then_some(outcome)
 }
 

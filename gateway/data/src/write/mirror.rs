@@ -26,7 +26,7 @@ pub async fn submit(path: &WritePath, handle: &Arc<Handle>, mirrored: Mirrored) 
     let (reply, outcome) = oneshot::channel();
     let control = Control::MirrorAppend { handle: handle.clone(), mirrored, reply, room };
     match path.shards.tell(handle.id, control).await {
-        true => Ok(Submitted { outcome, append_time_ms: -1, amount: Amount::new(bytes, records) }),
+        true => Ok(Submitted { outcome, append_time_ms: -1, is_delayed: false, amount: Amount::new(bytes, records) }),
         false => Err(stopping()),
     }
 }

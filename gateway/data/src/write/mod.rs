@@ -2,9 +2,11 @@
 
 pub mod append;
 pub mod asks;
+pub mod delayed;
 pub mod mirror;
 pub mod producer_ids;
 pub mod shard;
+pub mod spool;
 mod timestamps;
 
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use crate::telemetry::metrics::Metrics;
 
 pub struct WritePath {
     pub shards: Shards,
+    pub spool: Arc<spool::Spool>,
     pub asks: Asks,
     pub producer_ids: ProducerIds,
     pub admission: Arc<Admission>,

@@ -120,6 +120,8 @@ fn look(gateway: &Gateway, busy: &[Arc<Handle>], late: &mut Late) -> Vec<Finding
         found.push(Finding::new(Code::BucketBehind, name, what));
     }
     found.extend(halt_if_ahead(gateway));
+    let bypassed = gateway.write.spool.bypassed().map(|cause| format!("{name} replicates directly: {cause}"));
+    found.extend(bypassed.map(|what| Finding::new(Code::SpoolBypassed, name, what)));
     if let Some(bucket) = &gateway.storage.bucket {
         if bucket.guard.lacks_claim() {
             let what = format!("{name} does not find the claim in {}", bucket.store.location().describe());

@@ -33,7 +33,7 @@ pub fn register(gateway: &Arc<Gateway>, registry: &mut Registry) {
 }
 
 /// Bytes by part. Metadata and partitions grow with what is live, never with the age of a log; the others have a budget.
-fn parts(gateway: &Gateway) -> [(&'static str, usize); 14] {
+fn parts(gateway: &Gateway) -> [(&'static str, usize); 15] {
     let metadata = gateway.cluster.view.read(esker_metadata_core::State::accounted_bytes);
     let partitions = gateway.storage.handles.all().iter().map(|handle| handle.state_bytes()).sum();
     let appends =
@@ -47,6 +47,7 @@ fn parts(gateway: &Gateway) -> [(&'static str, usize); 14] {
         ("metadata", usize::try_from(metadata).unwrap_or(usize::MAX)),
         ("partitions", partitions),
         ("appends", appends),
+        ("spool", gateway.write.spool.memory_bytes()),
         ("tail-cache", gateway.storage.tail.used()),
         ("read-ahead", ahead.used().min(ahead.limit().saturating_add(reading))),
         ("bookie-reads", memory.bookie_reads.used()),
@@ -68,7 +69,7 @@ impl Collector for Memory {
         for (part, bytes) in parts(&gateway) {
             family.get_or_create(&Part { part }).set(i64::try_from(bytes).unwrap_or(i64::MAX));
         }
-        let help = "Memory in use, by component: metadata, partitions, appends (batches in flight), tail-cache, \
+        let help = "Memory in use, by component: metadata, partitions, appends (batches in flight), spool, tail-cache, \
              read-ahead, bookie-reads, bucket-reads, first-batches, kafka-requests, kafka-decoded, kafka-responses, \
              fetch-sessions, block-cache, page-cache (manifest pages and footers). A record can count in several";
         let metric = encoder.encode_descriptor("accounted_bytes", help, None, family.metric_type())?;

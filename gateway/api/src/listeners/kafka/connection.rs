@@ -39,6 +39,8 @@ struct Owed {
     work: Work,
     _room: Option<Room>,
     _admission: Admission,
+    /// Of `kafka.pipeline`.
+    _place: Option<OwnedSemaphorePermit>,
 }
 
 /// A request with what it takes until it is answered.
@@ -131,7 +133,8 @@ pub async fn serve<R, W>(
     let Some((principal, until)) = known else { return };
     let session = Session::new(door.clone(), principal, until);
     session.use_up(QuotaKind::Connections, "", 1);
-    let (owed, inbox) = mpsc::channel(door.gateway.config.kafka.pipeline as usize);
+    // The reader bounds it.
+    let (owed, inbox) = mpsc::unbounded_channel();
     let reading = async {
         if let Err(fault) = read_requests(&session, frames, owed).await {
             if !matches!(fault, Fault::Frame(FrameError::Io(_) | FrameError::Deadline(_))) {
@@ -164,12 +167,13 @@ pub async fn serve<R, W>(
 async fn read_requests<R: AsyncRead + Unpin>(
     session: &Session,
     mut frames: FrameReader<R>,
-    owed: mpsc::Sender<Owed>,
+    owed: mpsc::UnboundedSender<Owed>,
 ) -> Result<(), Fault> {
     let config = &session.gateway().config.kafka;
     let most = config.connection_inflight.as_usize().min(u32::MAX as usize);
     let connection = Arc::new(Semaphore::new(most));
     let backlog = Backlog::new(most);
+    let pipeline = Arc::new(Semaphore::new(config.pipeline as usize + 1));
     let mut patience = Patience { start: config.first_request_timeout.0, rest: config.request_timeout.0 };
     loop {
         session.unmuted().await;
@@ -193,13 +197,18 @@ async fn read_requests<R: AsyncRead + Unpin>(
                 let throttled = session.use_up(QuotaKind::ProduceBytes, &call.client_id, len);
                 let pending = produce::begin(session, request, &call).await.throttled(throttled);
                 // The batches count in their partitions now.
-                drop(room);
-                (Work::Produce(pending), None)
+                let Room { _connection, _total } = room;
+                let room = pending.is_delayed().then_some(Room { _connection, _total: None });
+                (Work::Produce(pending), room)
             }
             Some(request) => (Work::Request(request), Some(room)),
         };
-        let next = Owed { correlation_id: header.correlation_id, call, work, _room: room, _admission: admission };
-        if owed.send(next).await.is_err() {
+        // Delayed requests are bounded by their bytes: librdkafka sends one partition in each, and would stall at `kafka.pipeline`.
+        let is_delayed = matches!((&work, &room), (Work::Produce(_), Some(_)));
+        let _place = if is_delayed { None } else { pipeline.clone().acquire_owned().await.ok() };
+        let next =
+            Owed { _place, correlation_id: header.correlation_id, call, work, _room: room, _admission: admission };
+        if owed.send(next).is_err() {
             return Ok(());
         }
     }
@@ -266,12 +275,12 @@ fn decode(bytes: Bytes, transactions: bool) -> Result<Decoded, Fault> {
 async fn answer_requests<W: AsyncWrite + Unpin>(
     session: &Session,
     mut fetcher: Fetcher,
-    mut inbox: mpsc::Receiver<Owed>,
+    mut inbox: mpsc::UnboundedReceiver<Owed>,
     stream: W,
 ) {
     let mut outbox = Outbox::new(stream, session.gateway().config.kafka.write_timeout.0);
     let mut shares = ShareSessions::default();
-    while let Some(Owed { correlation_id, call, work, _room, _admission }) =
+    while let Some(Owed { correlation_id, call, work, _room, _admission, _place }) =
         outbox.flush_before(inbox.recv()).await.flatten()
     {
         let (version, is_produce) = (call.version, matches!(work, Work::Produce(_)));

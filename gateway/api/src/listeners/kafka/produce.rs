@@ -100,7 +100,7 @@ pub async fn begin(session: &Session, request: produce::Request, call: &Call) ->
             let batch = data.records.0.into_iter().next().unwrap_or_default();
             let queued = session.lineup.enter(named.as_deref().unwrap_or_default(), data.index, &batch);
             let oldest = queued.as_ref().is_some_and(|queued| queued.oldest);
-            let terms = Terms { oldest, transaction: transaction.clone(), forwarded: false };
+            let terms = Terms { oldest, transaction: transaction.clone(), ..Terms::default() };
             let state = match &refusal {
                 Some((error_code, message)) => {
                     let (message, records) = ((*message).to_owned(), Vec::new());
@@ -165,6 +165,14 @@ async fn submit(
 impl Pending {
     pub fn throttled(self, throttled: i32) -> Self {
         Self { throttled, ..self }
+    }
+
+    /// Whether a batch waits for the spool.
+    pub fn is_delayed(&self) -> bool {
+        self.topics.iter().flat_map(|topic| &topic.partitions).any(|partition| match &partition.state {
+            State::Submitted { submitted, .. } => submitted.is_delayed,
+            State::Refused { .. } => false,
+        })
     }
 
     /// Waits for all outcomes.

@@ -107,7 +107,7 @@ async fn settle(client: &Client, handle: &Handle, pending: Pending, failed: &Ato
     let gateway = &client.gateway;
     let Pending { request_id, arrived, state, request } = pending;
     let outcome = match state {
-        State::Shard(Submitted { outcome, append_time_ms, amount }) => match outcome.await {
+        State::Shard(Submitted { outcome, append_time_ms, amount, .. }) => match outcome.await {
             Ok(Ok(completed)) => Ok((completed, append_time_ms, amount)),
             Ok(Err(refusal)) => Err(refused(gateway, handle, refusal.code, refusal.reason)),
             Err(_) => Err(gateway.cluster.not_owner(handle.id, ErrorCode::Moved)),

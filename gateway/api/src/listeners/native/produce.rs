@@ -76,7 +76,7 @@ async fn open_partition(client: &Client, open: &Frame) -> Result<(Arc<Handle>, T
         return Ok((handle, Terms::default(), standing));
     }
     producers::check_transactional(client.caller(), &id)?;
-    Ok((handle, Terms { oldest: false, transaction: Some((id.into(), true)), forwarded: false }, standing))
+    Ok((handle, Terms { transaction: Some((id.into(), true)), ..Terms::default() }, standing))
 }
 
 /// Reads until the client is done, something fails, or the partition is gone.

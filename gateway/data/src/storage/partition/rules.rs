@@ -23,6 +23,8 @@ pub struct BatchRules {
     pub deleted: bool,
     /// `esker.read.gateways`.
     pub read_gateways: u8,
+    /// `esker.replication.path=bucket`.
+    pub through_bucket: bool,
 }
 
 impl BatchRules {
@@ -36,6 +38,7 @@ impl BatchRules {
             keyed: effective.cleanup_policy.compacts(),
             timers: topic.settings.forwarding().is_some(),
             read_gateways: topic.settings.read_gateways(),
+            through_bucket: topic.settings.replicates_through_bucket(),
             deleted: topic.trashed.is_some(),
         }
     }

@@ -64,6 +64,7 @@ impl Topics {
     /// To be called every few seconds.
     pub fn look(&mut self, now: Instant) {
         self.count(now);
+        self.view.read(|state| self.zones.forget_omitted(state));
         if self.ledger.look(now) {
             for series in [&mut self.appended, &mut self.read, &mut self.found] {
                 self.view.read(|state| series.keep(|id| state.live_topic(*id).is_some()));

@@ -31,6 +31,8 @@ pub struct Zones {
     to_readers: Sent,
     /// Bytes that crossed zones since the last count, apart from replication and clients.
     crossed: Mutex<HashMap<PartitionId, u64>>,
+    /// Staged bytes that are not yet deducted from replication.
+    omitted: Mutex<HashMap<(PartitionId, BookieId), u64>>,
 }
 
 /// Counts the reads from bookies of other zones.
@@ -70,6 +72,15 @@ impl Zones {
         *self.crossed.lock().entry(partition).or_default() += bytes as u64;
     }
 
+    pub fn omitted(&self, partition: PartitionId, bookie: BookieId, bytes: u64) {
+        *self.omitted.lock().entry((partition, bookie)).or_default() += bytes;
+    }
+
+    /// Drops the remainders of batches that were never acknowledged.
+    pub(super) fn forget_omitted(&self, state: &State) {
+        self.omitted.lock().retain(|(partition, _), bytes| *bytes > 0 && state.partition(*partition).is_some());
+    }
+
     pub(super) fn take_crossed(&self) -> HashMap<PartitionId, u64> {
         std::mem::take(&mut self.crossed.lock())
     }
@@ -91,6 +102,10 @@ impl Zones {
         let members = open.or_else(|| Some(&state.chain(partition).next_back()?.members));
         let mut afar = 0;
         for bookie in members.into_iter().flatten().filter_map(|member| state.bookie(member.bookie)) {
+            let mut bytes = bytes;
+            if let Some(omitted) = self.omitted.lock().get_mut(&(partition, bookie.id)) {
+                (bytes, *omitted) = (bytes.saturating_sub(*omitted), omitted.saturating_sub(bytes));
+            }
             self.to_bookies.add(&bookie.zone, bytes);
             afar += if self.is_afar(&bookie.zone) { bytes } else { 0 };
         }

@@ -94,6 +94,7 @@ impl Shard {
                 self.services.metrics.stages.copied(done.since(came));
             }
         }
+        slot.staged.limit(slot.tickets.len());
         let oldest = slot.tickets.oldest(patience);
         slot.handle.waits_since(oldest);
         self.services.handles.updated(&slot.handle);
@@ -116,7 +117,15 @@ impl Shard {
     fn carry(&mut self, now: Time, id: PartitionId, slot: &mut Slot, effect: Effect, collected: &mut Collected) {
         let services = &self.services;
         match effect {
-            Effect::SendAdd(add) => services.bookies.add(&add),
+            Effect::SendAdd(add) => {
+                let staged = slot.staged.take(&add);
+                services.bookies.add_without(&add, &staged);
+                if !staged.is_empty() {
+                    let bytes = staged.iter().map(|(range, _)| range.len() as u64).sum();
+                    services.traffic.omitted(id, add.member.bookie, bytes);
+                    services.metrics.staged_bytes.inc_by(bytes);
+                }
+            }
             Effect::SendFence { member, segment, epoch } => services.bookies.fence(member, segment, epoch),
             Effect::Complete { ticket, result } => collected.completions.push((ticket, result)),
             Effect::Committed(entry) => {

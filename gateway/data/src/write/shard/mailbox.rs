@@ -4,6 +4,7 @@ use std::time::Duration;
 use esker_bookie_client::{BookieEvent, Sink};
 use esker_gateway_core::ask::End;
 use esker_gateway_core::partition::{Event, Location, Mirrored, Partition, Refusal, Settings, Transfer};
+use esker_gateway_core::spool::Staged;
 use esker_metadata_core::PartitionInfo;
 use esker_metadata_core::deletion::Reason;
 use esker_net::BoxFuture;
@@ -24,6 +25,7 @@ pub struct Append {
     pub reply: oneshot::Sender<Outcome>,
     pub room: Room,
     pub sent: Time,
+    pub staged: Option<Staged>,
 }
 
 /// Reads something of a partition where it lives.

@@ -143,7 +143,14 @@ impl Shard {
     }
 
     fn on_append(&mut self, now: Time, append: Append) {
-        let Append { handle, batch, oldest, transaction, reply, room, sent } = append;
+        let Append { handle, batch, oldest, transaction, reply, room, sent, staged } = append;
+        if let Some(staged) = staged
+            && let Some(slot) = self.slots.get_mut(&handle.id)
+        {
+            slot.staged.push(&batch, staged);
+            // Also if the batch is rejected, so that it is forgotten.
+            mark(&mut self.dirty, handle.id, slot);
+        }
         self.services.metrics.stages.queued(now.since(sent));
         self.write(now, &handle, (reply, room), |ticket| Event::Append { ticket, batch, oldest, transaction });
     }
@@ -331,6 +338,7 @@ impl Shard {
             core,
             handle,
             tickets: Default::default(),
+            staged: Default::default(),
             settings,
             armed: None,
             dirty: false,

@@ -2,6 +2,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use esker_gateway_core::partition::{Partition, Phase, Refusal, Settings};
+use esker_gateway_core::spool::StagedBatches;
 use esker_types::{AllRules, ErrorCode, PartitionId, SessionId, Time};
 use tokio::sync::oneshot;
 
@@ -19,6 +20,7 @@ pub(super) struct Slot {
     pub core: Partition<AllRules>,
     pub handle: Arc<Handle>,
     pub tickets: Tickets,
+    pub staged: StagedBatches<AllRules>,
     pub settings: Settings,
     /// Earliest time asked of the timers.
     pub armed: Option<Time>,

@@ -9,6 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use esker_cache::Class;
 use esker_cache_core::steps::{Candidate, awaits_backup, doomed, parse, purge_awaits_backup};
 use esker_gateway_data::gateway::Gateway;
+use esker_gateway_data::write::spool;
 use esker_metadata_core::State;
 use esker_types::{AllRules, WallMs, backoff};
 use esker_wire::native::UnexplainedObject;
@@ -32,6 +33,8 @@ const LOOK: Duration = Duration::from_secs(10);
 /// The first sweep of a process: not while everything starts.
 const FIRST: Duration = Duration::from_secs(600);
 
+const SPOOL_AGE: Duration = Duration::from_secs(600);
+
 /// What a sweep deletes.
 #[derive(Clone, Copy, Debug)]
 pub enum Delete<'a> {
@@ -54,6 +57,14 @@ pub struct Swept {
     pub unexplained: Vec<UnexplainedObject>,
     /// Where the next page begins; none at the end.
     pub next: Option<String>,
+}
+
+impl Swept {
+    fn add_leak(&mut self, key: &str, bytes: u64) {
+        self.leaked += 1;
+        self.leaked_bytes += bytes;
+        self.names.push(key.to_owned());
+    }
 }
 
 /// Sweeps until `cancel`. The bucket is known to be ours.
@@ -214,6 +225,10 @@ pub async fn sweep_page(
         swept.listed += 1;
         swept.listed_bytes += object.bytes;
         let is_skipped = matches!(delete, Delete::Unexplained(keys) if !keys.contains(&object.key));
+        // Nothing reads a spool object after its first second.
+        if object.key.starts_with(spool::PREFIX) && object.age(now) >= objects.sweep_age.0.min(SPOOL_AGE) {
+            swept.add_leak(&object.key, object.bytes);
+        }
         let Some(found) = parse(&object.key).filter(|_| !is_skipped) else { continue };
         let is_own = found.incarnation() == incarnation;
         // Until this incarnation has a backup, a restore starts from an earlier one.
@@ -228,9 +243,7 @@ pub async fn sweep_page(
         };
         match judged {
             Judged::Garbage if !view.read(|state| awaits_backup::<AllRules>(&found, state, backed_up)) => {
-                swept.leaked += 1;
-                swept.leaked_bytes += object.bytes;
-                swept.names.push(object.key.clone());
+                swept.add_leak(&object.key, object.bytes);
             }
             Judged::Garbage | Judged::Keep => {}
             Judged::Unexplained(contents) => {
