@@ -14,5 +14,6 @@ pub mod partition;
 pub mod pattern;
 pub mod producers;
 pub mod queue;
+pub mod relay;
 pub mod spool;
 pub mod transactions;

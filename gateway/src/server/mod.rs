@@ -1,6 +1,7 @@
 //! A gateway as a whole: what is started, in which order, and how it is stopped.
 
 mod parts;
+mod shared_address;
 mod stop;
 
 use std::collections::BTreeMap;
@@ -116,6 +117,7 @@ impl Server {
         let cluster = cluster_of(&view).await;
         network.set_cluster(cluster);
         view.read(|state| restored::check_access_control(&config, state)).map_err(StartError::Config)?;
+        view.read(|state| shared_address::check(&config, state)).map_err(StartError::Config)?;
         let key = config.objects.credentials_key().map_err(StartError::Config)?;
         let bucket = Bucket::open(&config.objects, cluster, Guard::new(store.clone(), view.clone()), registry).await?;
         if let Some(bucket) = bucket.as_ref().filter(|_| view.read(|state| state.is_read_only())) {
@@ -184,7 +186,18 @@ impl Server {
         let queues = Queues::new(gateway.clone(), queue_metrics, server.tasks.clone(), server.cancel.child_token());
         let points =
             Points { gateway: gateway.clone(), groups: groups.clone(), transactions: transactions.clone(), key };
+        let mut listeners: Vec<Arc<KafkaDoor>> = Vec::new();
+        for listener in kafka {
+            let coordinators = (groups.clone(), transactions.clone(), queues.clone());
+            listeners.push(Arc::new(match listeners.first() {
+                Some(first) => first.beside(listener),
+                None => {
+                    KafkaDoor::new(gateway.clone(), coordinators, listener, server.tasks.clone(), server.doors.clone())
+                }
+            }));
+        }
         let internal = Internal {
+            relayed: kafka::Relayed::new(listeners.clone()),
             gateway,
             transactions: transactions.clone(),
             points: points.clone(),
@@ -211,15 +224,8 @@ impl Server {
             server.doors.clone(),
         );
         server.tasks.spawn(native::accept(Arc::new(door)));
-        let mut kafka = kafka.into_iter();
-        if let Some(first) = kafka.next() {
-            let coordinators = (groups, transactions, queues);
-            let door =
-                KafkaDoor::new(server.gateway.clone(), coordinators, first, server.tasks.clone(), server.doors.clone());
-            let others: Vec<KafkaDoor> = kafka.map(|listener| door.beside(listener)).collect();
-            for door in std::iter::once(door).chain(others) {
-                server.tasks.spawn(kafka::accept(Arc::new(door)));
-            }
+        for listener in listeners {
+            server.tasks.spawn(kafka::accept(listener));
         }
         server.follow_certificates(certificates);
         warn_of_open_doors(&server.gateway.config, &server.addresses);
@@ -244,13 +250,13 @@ impl Server {
 
     /// For `/readyz`: what is missing, if anything.
     pub fn ready(&self) -> Result<(), String> {
-        self.gateway.cluster.ready()
+        shared_address::ready(&self.gateway)
     }
 
     /// [`Server::ready`] for whoever outlives the server's owner, such as an HTTP door.
     pub fn readiness(&self) -> impl Fn() -> Result<(), String> + Send + Sync + 'static {
         let gateway = self.gateway.clone();
-        move || gateway.cluster.ready()
+        move || shared_address::ready(&gateway)
     }
 
     /// Counts the bytes of records that are produced, consumed or offloaded.

@@ -115,12 +115,28 @@ impl Rpc {
         }
         let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         let frame = timeout_at(deadline, answer).await.map_err(|_| RpcError::Timeout(millis))?;
-        let frame = frame.map_err(|_| RpcError::Closed)?;
-        if frame.is_error() {
-            let info = frame.decode_control().map_err(|error| RpcError::BadAnswer(error.to_string()))?;
-            return Err(RpcError::Remote(info));
+        checked(frame.ok())
+    }
+
+    /// Queues a request, and returns the wait for its response, which has no timeout. Requests leave in the order of these calls.
+    pub async fn start(
+        &self,
+        mut frame: Frame,
+    ) -> Result<impl Future<Output = Result<Frame, RpcError>> + use<>, RpcError> {
+        let Inner { tx, next_id, pending, .. } = &*self.inner;
+        let (id, (answer_tx, answer)) = (next_id.fetch_add(1, Ordering::Relaxed), oneshot::channel());
+        frame.request_id = id;
+        pending
+            .waiting
+            .lock()
+            .as_mut()
+            .ok_or_else(|| RpcError::NotSent("the link is closed".to_owned()))?
+            .insert(id, answer_tx);
+        if let Err(error) = tx.send(frame).await {
+            drop(Waiter { pending, id });
+            return Err(RpcError::NotSent(error.to_string()));
         }
-        Ok(frame)
+        Ok(async move { checked(answer.await.ok()) })
     }
 
     /// [`Rpc::call`] without payload whose answer is one message.
@@ -155,6 +171,15 @@ impl Rpc {
     pub fn close(&self) {
         self.inner.tx.close();
     }
+}
+
+fn checked(answer: Option<Frame>) -> Result<Frame, RpcError> {
+    let frame = answer.ok_or(RpcError::Closed)?;
+    if frame.is_error() {
+        let info = frame.decode_control().map_err(|error| RpcError::BadAnswer(error.to_string()))?;
+        return Err(RpcError::Remote(info));
+    }
+    Ok(frame)
 }
 
 async fn read(mut rx: FrameReceiver, pending: Arc<Pending>, pushes: mpsc::Sender<Frame>) {

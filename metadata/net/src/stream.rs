@@ -172,6 +172,8 @@ pub(crate) struct StreamReader {
     reader: Box<dyn AsyncRead + Send + Unpin>,
     buf: BytesMut,
     after_large: bool,
+    /// Grows to [`READ_CHUNK`] with the reads, so that thousands of quiet links need little memory.
+    chunk: usize,
     pub limits: FrameLimits,
     stats: Arc<NetStats>,
 }
@@ -188,7 +190,7 @@ pub(crate) enum ReadError {
 
 impl StreamReader {
     pub fn new(reader: Box<dyn AsyncRead + Send + Unpin>, limits: FrameLimits, stats: Arc<NetStats>) -> Self {
-        Self { reader, buf: BytesMut::new(), after_large: false, limits, stats }
+        Self { reader, buf: BytesMut::new(), after_large: false, chunk: HEADER_CHUNK, limits, stats }
     }
 
     /// The next frame, none at the end of the stream. Cancel-safe: bytes read so far stay in the buffer.
@@ -198,7 +200,7 @@ impl StreamReader {
                 self.after_large = frame.payload.iter().any(|part| part.len() >= LARGE_FRAME);
                 return Ok(Some(frame));
             }
-            let chunk = if self.after_large { HEADER_CHUNK } else { READ_CHUNK };
+            let chunk = if self.after_large { HEADER_CHUNK } else { self.chunk };
             // Before a peer is known it may not make us hold more than its Hello.
             let chunk = chunk.min(self.limits.frame_max as usize);
             // Decoding has reserved the rest of a frame. More room would mean a copy of the part that is here.
@@ -207,6 +209,7 @@ impl StreamReader {
             }
             let n = self.reader.read_buf(&mut self.buf).await?;
             NetStats::add(&self.stats.bytes_in, n as u64);
+            self.chunk = n.saturating_mul(8).clamp(self.chunk, READ_CHUNK);
             if n == 0 {
                 return if self.buf.is_empty() { Ok(None) } else { Err(ReadError::CutOff) };
             }

@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::kafka::Relayed;
 use crate::admin::moves::move_here;
 
 pub struct Internal {
@@ -33,17 +34,19 @@ pub struct Internal {
     pub transactions: Transactions,
     pub points: Points,
     pub queues: Queues,
+    pub relayed: Relayed,
     /// By connection.
     pub followers: Mutex<HashMap<u64, mpsc::Sender<Follow>>>,
 }
 
 impl Service for Internal {
     fn in_order(&self, code: u16) -> bool {
-        code == opcode::gateway::FOLLOW
+        matches!(code, opcode::gateway::FOLLOW | opcode::gateway::APPEND)
     }
 
     fn on_close(&self, ctx: &ConnectionCtx) {
         self.followers.lock().remove(&ctx.id);
+        self.relayed.close(ctx);
     }
 
     fn handle<'a>(&'a self, ctx: &'a ConnectionCtx, frame: Frame) -> BoxFuture<'a, Option<Frame>> {
@@ -66,6 +69,11 @@ impl Service for Internal {
                 opcode::gateway::ABORTED if role == Role::Gateway => self.aborted(&frame).await,
                 opcode::gateway::UNSPOOL if role == Role::Gateway => self.unspool(&frame).await,
                 opcode::STAGE if role == Role::Gateway => self.stage(&frame),
+                opcode::gateway::RELAY_OPEN | opcode::gateway::RELAY | opcode::gateway::APPEND
+                    if role == Role::Gateway =>
+                {
+                    self.relayed.handle(ctx, &frame).await.transpose()?
+                }
                 opcode::gateway::NOTE if role == Role::Gateway => self.note(&frame).await,
                 opcode::gateway::CUT if role == Role::Gateway => self.cut(&frame).await,
                 opcode::gateway::RECOVERY_POINT if role == Role::Gateway => self.recovery_point(&frame).await,
@@ -86,6 +94,9 @@ impl Service for Internal {
                 | opcode::gateway::NEXT_RECORDS
                 | opcode::gateway::TRANSACTION
                 | opcode::gateway::NOTE
+                | opcode::gateway::RELAY_OPEN
+                | opcode::gateway::RELAY
+                | opcode::gateway::APPEND
                 | opcode::gateway::UNSPOOL
                 | opcode::STAGE
                 | opcode::gateway::FOLLOW

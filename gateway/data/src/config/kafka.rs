@@ -18,6 +18,12 @@ pub struct KafkaConfig {
     /// Empty: the listen address.
     #[schemars(extend("rank" = "operator"))]
     pub advertised: String,
+    /// All gateways advertise the same address for this listener, such as a TCP load balancer's. A gateway then serves every
+    /// partition and group, and relays requests where necessary.
+    pub shared_address: bool,
+    /// Networks of load balancers, such as `10.0.0.0/24`. Their connections must begin with a PROXY protocol v2 header. ACLs,
+    /// quotas and the audit log then use the client address in it.
+    pub proxy_networks: Vec<String>,
     /// Server certificate chain (PEM). With it and `key`, the listener accepts only TLS. Without them it is plaintext.
     #[schemars(extend("rank" = "operator"))]
     pub cert: PathBuf,
@@ -90,6 +96,8 @@ impl Default for KafkaConfig {
         Self {
             listen: String::new(),
             advertised: String::new(),
+            shared_address: false,
+            proxy_networks: Vec::new(),
             cert: PathBuf::new(),
             key: PathBuf::new(),
             client_ca: PathBuf::new(),
@@ -135,6 +143,8 @@ impl KafkaConfig {
         ListenerConfig {
             listen: self.listen.clone(),
             advertised: self.advertised.clone(),
+            shared_address: self.shared_address,
+            proxy_networks: self.proxy_networks.clone(),
             cert: self.cert.clone(),
             key: self.key.clone(),
             client_ca: self.client_ca.clone(),

@@ -1,8 +1,9 @@
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use esker_net::check_advertised;
 use esker_types::units::Interval;
+use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,12 @@ pub struct ListenerConfig {
     pub listen: String,
     /// `host:port` that is advertised to the clients of this listener. Empty: the listen address.
     pub advertised: String,
+    /// All gateways advertise the same address for this listener, such as a TCP load balancer's. A gateway then serves every
+    /// partition and group, and relays requests where necessary.
+    pub shared_address: bool,
+    /// Networks of load balancers, such as `10.0.0.0/24`. Their connections must begin with a PROXY protocol v2 header. ACLs,
+    /// quotas and the audit log then use the client address in it.
+    pub proxy_networks: Vec<String>,
     /// Server certificate chain (PEM). With it and `key`, the listener accepts only TLS. Without them it is plaintext.
     pub cert: PathBuf,
     /// Private key of `cert` (PEM).
@@ -41,6 +48,8 @@ impl Default for ListenerConfig {
         Self {
             listen: String::new(),
             advertised: String::new(),
+            shared_address: false,
+            proxy_networks: Vec::new(),
             cert: PathBuf::new(),
             key: PathBuf::new(),
             client_ca: PathBuf::new(),
@@ -67,6 +76,12 @@ impl ListenerConfig {
         self.rights.of(self.knows_callers())
     }
 
+    pub fn is_proxy(&self, address: IpAddr) -> bool {
+        self.proxy_networks
+            .iter()
+            .any(|text| text.parse::<IpNet>().is_ok_and(|network| network.contains(&address.to_canonical())))
+    }
+
     /// Read again when they change.
     pub fn files(&self) -> Vec<PathBuf> {
         [&self.cert, &self.key, &self.client_ca].into_iter().filter(|path| is_set(path)).cloned().collect()
@@ -82,6 +97,16 @@ impl ListenerConfig {
         }
         if !self.advertised.is_empty() {
             check_advertised(&format!("{key}.advertised"), &self.advertised)?;
+        }
+        if self.shared_address && self.advertised.is_empty() {
+            return Err(format!(
+                "{key}.shared-address requires {key}.advertised: set it to the load balancer's address"
+            ));
+        }
+        if let Some(text) = self.proxy_networks.iter().find(|text| text.parse::<IpNet>().is_err()) {
+            return Err(format!(
+                "{key}.proxy-networks has {text:?}, which is not a network such as 10.0.0.0/24 or 10.0.0.7/32"
+            ));
         }
         if is_set(&self.cert) != is_set(&self.key) {
             return Err(format!("{key}.cert and {key}.key must be set both or neither"));

@@ -316,6 +316,11 @@ pub const KAFKA: &str = "kafka";
 pub const BATCH_BYTES_MAX: u64 = 8 << 20;
 
 impl Config {
+    pub fn has_shared_address(&self) -> bool {
+        self.kafka.is_on()
+            && (self.kafka.shared_address || self.listeners.values().any(|listener| listener.shared_address))
+    }
+
     /// The first thing that is wrong, with the key it is under.
     pub fn validate(&self) -> Result<(), String> {
         if self.node_name.is_empty() || self.node_name.len() > 255 {

@@ -46,6 +46,8 @@ pub struct Metrics {
     pub spooled_bytes: Counter,
     pub spool_failures: Counter,
     pub staged_bytes: Counter,
+    pub kafka_relay_failures: Counter,
+    pub kafka_relayed: Counter,
     pub appended_bytes: Counter,
     pub appended_entries: Counter,
     pub appends: Counter,
@@ -123,6 +125,8 @@ impl Metrics {
             spooled_bytes "spooled_bytes" "Record bytes that reached other zones through the bucket";
             spool_failures "spool_failures" "Spool objects that failed or were late, and whose records were replicated directly";
             staged_bytes "staged_bytes" "Record bytes that the leader did not send to a bookie, because they were staged there";
+            kafka_relay_failures "kafka_relay_failures" "Links to other gateways that could not be opened for a client of a shared address";
+            kafka_relayed "kafka_relayed" "Requests and batches from clients of a shared address that were sent on to another gateway";
             appended_bytes "appended_bytes" "Bytes of record batches acknowledged by an ack quorum";
             appended_entries "appended_entries" "Entries acknowledged by an ack quorum";
             appends "appends" "Batches received from producers";
@@ -217,6 +221,8 @@ impl Metrics {
             spooled_bytes: Counter::default(),
             spool_failures: Counter::default(),
             staged_bytes: Counter::default(),
+            kafka_relay_failures: Counter::default(),
+            kafka_relayed: Counter::default(),
             appended_bytes: Counter::default(),
             appended_entries: Counter::default(),
             appends: Counter::default(),

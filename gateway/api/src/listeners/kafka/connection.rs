@@ -21,6 +21,7 @@ use super::downgrade::downgrade;
 use super::fetch::Fetcher;
 use super::frames::{FrameError, FrameReader, Patience};
 use super::listener::KafkaDoor;
+use super::relay::{Relay, Routed};
 use super::request_memory::{WORKING_BYTES_MAX, working_bytes};
 use super::send::Outbox;
 use super::session::{Call, Session};
@@ -131,7 +132,8 @@ pub async fn serve<R, W>(
     };
     drop(stranger);
     let Some((principal, until)) = known else { return };
-    let session = Session::new(door.clone(), principal, until);
+    let mut session = Session::new(door.clone(), principal, until);
+    session.relay = door.listener.config.shared_address.then(|| Relay::new(door.clone(), &session.principal));
     session.use_up(QuotaKind::Connections, "", 1);
     // The reader bounds it.
     let (owed, inbox) = mpsc::unbounded_channel();
@@ -298,6 +300,16 @@ async fn answer_requests<W: AsyncWrite + Unpin>(
                 }
             }
             Work::Request(request) => {
+                if let Some(relay) = &session.relay {
+                    match Box::pin(relay.route(session, &call, correlation_id, &request)).await {
+                        Routed::Here => {}
+                        Routed::Response(parts) => match outbox.push(parts, false).await {
+                            true => continue,
+                            false => return,
+                        },
+                        Routed::Disconnect => break,
+                    }
+                }
                 let answering = apis::answer(session, (&mut fetcher, &mut shares), &call, request);
                 let (mut response, room) = charged(session, &call, answering).await;
                 if let Response::Fetch(fetched) = &mut response {
@@ -327,7 +339,7 @@ async fn answer_requests<W: AsyncWrite + Unpin>(
 }
 
 /// Whose quota of time is used up is not heard for a while.
-async fn charged<T>(session: &Session, call: &Call, work: impl Future<Output = T>) -> T {
+pub async fn charged<T>(session: &Session, call: &Call, work: impl Future<Output = T>) -> T {
     let (done, spent) = timed(work).await;
     session.use_up_time(&call.client_id, spent);
     done

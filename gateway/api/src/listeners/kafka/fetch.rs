@@ -269,7 +269,7 @@ fn count(session: &Session, (client, rack): (&str, &str), asked: &[Asked], taken
         }
         counters.given(Door::Kafka, amount);
         counters.found_in(taken.tier, amount);
-        if !rack.is_empty() {
+        if !rack.is_empty() || session.relay.is_some() {
             counters.located(amount);
         }
         if is_afar {

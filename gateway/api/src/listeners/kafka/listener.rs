@@ -23,7 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::{connection, fetch_size};
+use super::{connection, fetch_size, proxy};
 
 /// After a failure to accept, which comes from the system having no more to give.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -68,6 +68,8 @@ pub struct KafkaDoor {
     pub fetches: Arc<Semaphore>,
     /// `kafka.fetch-sessions-total`.
     pub fetch_sessions: Arc<Semaphore>,
+    /// For batches on their way from this entry gateway to their leaders: `kafka.total-inflight` once more.
+    pub forwarded: Arc<Semaphore>,
     pub scheduler: Arc<Scheduler>,
     open: Arc<Open>,
 }
@@ -86,6 +88,7 @@ impl KafkaDoor {
         tasks.spawn(scheduler.clone().run(cancel.clone()));
         Self {
             requests: room(config.total_inflight.as_usize()),
+            forwarded: room(config.total_inflight.as_usize()),
             decoded: room(config.total_decoded.as_usize()),
             fetches: room(config.fetch_total.as_usize()),
             fetch_sessions: room(config.fetch_sessions_total.as_usize()),
@@ -101,6 +104,19 @@ impl KafkaDoor {
         }
     }
 
+    /// Counts a connection against the limits. None: one is reached.
+    pub(super) fn admit(&self, from: SocketAddr) -> Option<OpenConnection> {
+        let config = &self.gateway.config.kafka;
+        let counted =
+            self.open.enter(from.ip(), (config.connections_max as usize, config.connections_per_address as usize));
+        if counted.is_none() {
+            self.gateway.telemetry.metrics.kafka_connections_refused.inc();
+            self.gateway.security.strangers.relieve(from.ip());
+            tracing::debug!(%from, "too many Kafka connections");
+        }
+        counted
+    }
+
     /// Another address beside this one.
     pub fn beside(&self, listener: KafkaListener) -> Self {
         Self {
@@ -112,6 +128,7 @@ impl KafkaDoor {
             cancel: self.cancel.clone(),
             listener,
             requests: self.requests.clone(),
+            forwarded: self.forwarded.clone(),
             decoded: self.decoded.clone(),
             fetches: self.fetches.clone(),
             fetch_sessions: self.fetch_sessions.clone(),
@@ -195,32 +212,50 @@ pub fn accept(door: Arc<KafkaDoor>) -> BoxFuture<'static, ()> {
                 }
             };
             failures = 0;
-            let config = &door.gateway.config.kafka;
-            let limits = (config.connections_max as usize, config.connections_per_address as usize);
-            let Some(counted) = door.open.enter(from.ip(), limits) else {
-                door.gateway.telemetry.metrics.kafka_connections_refused.inc();
-                door.gateway.security.strangers.relieve(from.ip());
-                tracing::debug!(%from, "too many Kafka connections");
-                continue;
-            };
+            let Some(counted) = door.admit(from) else { continue };
             let (running, cancel) = (door.clone(), door.cancel.clone());
-            let address = from.ip().to_canonical().to_string();
-            let wait = door.gateway.cluster.view.read(|state| door.gateway.security.quotas.connected(state, &address));
             door.tasks.spawn(async move {
                 running.gateway.telemetry.metrics.kafka_connections.inc();
-                let serving = async {
-                    // Even an empty sleep lasts until the timer's next millisecond.
-                    if !wait.is_zero() {
-                        tokio::time::sleep(wait).await;
-                    }
-                    serve(&running, stream, from).await;
-                };
-                cancel.run_until_cancelled(serving).await;
+                cancel.run_until_cancelled(identify_and_serve(&running, stream, from, counted)).await;
                 running.gateway.telemetry.metrics.kafka_connections.dec();
-                drop(counted);
             });
         }
     })
+}
+
+async fn identify_and_serve(
+    door: &Arc<KafkaDoor>,
+    mut stream: TcpStream,
+    mut from: SocketAddr,
+    mut counted: OpenConnection,
+) -> Option<()> {
+    let gateway = &door.gateway;
+    if door.listener.config.is_proxy(from.ip()) {
+        match tokio::time::timeout(gateway.config.kafka.first_request_timeout.0, proxy::client_address(&mut stream))
+            .await
+            .ok()?
+        {
+            Ok(client) => from = client.unwrap_or(from),
+            Err(error) => {
+                // A health check closes the connection without a header.
+                if error.kind() == std::io::ErrorKind::Other {
+                    gateway.telemetry.metrics.kafka_unsupported.log_invalid(from, &error);
+                }
+                return None;
+            }
+        }
+        drop(counted);
+        counted = door.admit(from)?;
+    }
+    let address = from.ip().to_canonical().to_string();
+    let wait = gateway.cluster.view.read(|state| gateway.security.quotas.connected(state, &address));
+    // Even an empty sleep lasts until the timer's next millisecond.
+    if !wait.is_zero() {
+        tokio::time::sleep(wait).await;
+    }
+    serve(door, stream, from).await;
+    drop(counted);
+    Some(())
 }
 
 async fn serve(door: &Arc<KafkaDoor>, stream: TcpStream, from: SocketAddr) {
@@ -270,7 +305,7 @@ struct Open {
 }
 
 /// One of the connections that may be open at once, until it is dropped.
-struct OpenConnection {
+pub(super) struct OpenConnection {
     open: Arc<Open>,
     address: IpAddr,
 }

@@ -9,6 +9,7 @@
 
 mod alter_configs;
 mod apis;
+mod appended;
 mod backlog;
 mod broker_configs;
 mod brokers;
@@ -38,8 +39,10 @@ mod offsets_topic;
 mod partitions;
 mod produce;
 mod producers;
+mod proxy;
 mod quorum;
 mod quotas;
+mod relay;
 mod request_memory;
 mod rights;
 mod send;
@@ -50,3 +53,4 @@ mod transactions;
 mod users;
 
 pub use listener::{KafkaDoor, ListenerError, accept, open};
+pub use relay::Relayed;

@@ -80,7 +80,9 @@ pub fn readers<'a>(
 /// The broker at which a consumer in the zone `rack` should read a partition that this gateway leads. None: here.
 pub fn redirect(session: &Session, stays: &mut Stays, rack: &str, handle: &Handle, epoch: Epoch) -> Option<i32> {
     let gateway = session.gateway();
-    if (rack.is_empty() || rack == gateway.config.zone) && handle.rules().read_gateways <= 1 {
+    if session.relay.is_some()
+        || ((rack.is_empty() || rack == gateway.config.zone) && handle.rules().read_gateways <= 1)
+    {
         return None;
     }
     let now = Instant::now();
@@ -110,13 +112,13 @@ pub fn redirect(session: &Session, stays: &mut Stays, rack: &str, handle: &Handl
     follower.inspect(|_| _ = gateway.telemetry.metrics.kafka_sent_near.inc())
 }
 
-/// Follows the partition if its leader could have redirected the consumer here. Other consumers have outdated metadata.
+/// Follows the partition if its leader or a load balancer could have sent the consumer here. Other consumers have outdated metadata.
 pub fn follower(session: &Session, rack: Option<&str>, record: &PartitionRecord) -> Option<Arc<Followed>> {
     let gateway = session.gateway();
     let is_spread = |state: &State| state.topic(record.topic).is_some_and(|topic| topic.settings.read_gateways() > 1);
     let is_expected = rack
         .is_some_and(|rack| (!rack.is_empty() && rack == gateway.config.zone) || gateway.cluster.view.read(is_spread));
-    is_expected.then(|| follow(&gateway.read, record))?
+    (is_expected || session.relay.is_some()).then(|| follow(&gateway.read, record))?
 }
 
 #[cfg(test)]

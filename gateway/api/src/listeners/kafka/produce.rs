@@ -10,16 +10,18 @@ use esker_gateway_data::security::auth::Resource;
 use esker_gateway_data::storage::partition::Handle;
 use esker_gateway_data::telemetry::usage::{Counters, Door};
 use esker_gateway_data::write::append::{self, Refused, Submitted, Terms};
-use esker_gateway_data::write::shard::Outcome;
 use esker_gateway_services::coordinators::transactions::Transactions;
 use esker_kafka::{Uuid, code, produce};
 use esker_metadata_core::rights::Operation;
 use esker_types::error::ErrorInfo;
 use esker_types::{ErrorCode, PartitionId};
+use tokio::time::timeout_at;
 
+use super::appended::Appended;
 use super::brokers::{self, Broker, broker_id};
 use super::connection::deadline;
 use super::lineup::Queued;
+use super::relay::{Forwarding, Patience};
 use super::session::{Call, Session};
 use super::{errors, partitions};
 
@@ -61,6 +63,8 @@ enum State {
         handle: Arc<Handle>,
         submitted: Submitted,
     },
+    /// Through a shared address.
+    Forwarded(Forwarding),
     /// `records`: see [`Refused::records`].
     Refused {
         error_code: i16,
@@ -90,6 +94,7 @@ pub async fn begin(session: &Session, request: produce::Request, call: &Call) ->
     // Who wants no answer has no time to lose.
     let timeout_ms = if request.acks == 0 { i32::MAX } else { request.timeout_ms };
     let until = deadline(arrived, timeout_ms, session.gateway().config.append.timeout.0);
+    let patience = Patience { until, outlives_connection: request.acks == 0 };
     let refusal = refusal(session, &request);
     let transaction = request.transactional_id.map(|id| (Arc::<str>::from(id), call.version >= JOINS_BY_ITSELF));
     let mut topics = Vec::with_capacity(request.topic_data.len());
@@ -106,7 +111,7 @@ pub async fn begin(session: &Session, request: produce::Request, call: &Call) ->
                     let (message, records) = ((*message).to_owned(), Vec::new());
                     State::Refused { error_code: *error_code, message, records, partition: None }
                 }
-                None => submit(session, named.as_deref(), data.index, (batch, terms), owner_wait).await,
+                None => submit(session, named.as_deref(), data.index, (batch, terms), owner_wait, patience).await,
             };
             partitions.push(PendingPartition { index: data.index, state, queued });
         }
@@ -137,6 +142,7 @@ async fn submit(
     index: i32,
     (batch, terms): (Bytes, Terms),
     owner_wait: tokio::time::Instant,
+    patience: Patience,
 ) -> State {
     let mut partition = None;
     let submitted = async {
@@ -144,15 +150,15 @@ async fn submit(
         session.demand(Operation::Write, Resource::Topic(topic))?;
         let record = partitions::record(session, topic, index)?;
         partition = Some(record.id);
-        let handle = partitions::owned(session, &record, owner_wait).await?;
-        if batch.is_empty() {
-            return Err(ErrorInfo::new(ErrorCode::InvalidBatch, "a partition without a record batch").into());
+        if let Some(relay) = &session.relay {
+            return Ok(State::Forwarded(Box::pin(relay.forward(&record, non_empty(batch)?, terms, patience)).await?));
         }
-        let submitted = append::submit(&session.gateway().write, &handle, batch, terms).await?;
-        Ok::<_, Refused>((handle, submitted))
+        let handle = partitions::owned(session, &record, owner_wait).await?;
+        let submitted = append::submit(&session.gateway().write, &handle, non_empty(batch)?, terms).await?;
+        Ok::<_, Refused>(State::Submitted { handle, submitted })
     };
     match submitted.await {
-        Ok((handle, submitted)) => State::Submitted { handle, submitted },
+        Ok(state) => state,
         Err(Refused { error, records }) => State::Refused {
             error_code: error.error_code().map_or(code::UNKNOWN_SERVER_ERROR, errors::produce),
             message: error.message,
@@ -162,15 +168,22 @@ async fn submit(
     }
 }
 
+fn non_empty(batch: Bytes) -> Result<Bytes, ErrorInfo> {
+    Some(batch)
+        .filter(|batch| !batch.is_empty())
+        .ok_or_else(|| ErrorInfo::new(ErrorCode::InvalidBatch, "a partition without a record batch"))
+}
+
 impl Pending {
     pub fn throttled(self, throttled: i32) -> Self {
         Self { throttled, ..self }
     }
 
-    /// Whether a batch waits for the spool.
+    /// Whether a batch waits for the spool or for another gateway.
     pub fn is_delayed(&self) -> bool {
         self.topics.iter().flat_map(|topic| &topic.partitions).any(|partition| match &partition.state {
             State::Submitted { submitted, .. } => submitted.is_delayed,
+            State::Forwarded(_) => true,
             State::Refused { .. } => false,
         })
     }
@@ -220,8 +233,15 @@ async fn settle(
     queued: Option<&Queued>,
     until: tokio::time::Instant,
 ) -> produce::Partition {
-    let (handle, submitted) = match state {
-        State::Submitted { handle, submitted } => (handle, submitted),
+    let (partition, amount, appended) = match state {
+        State::Submitted { handle, submitted } => (
+            handle.id,
+            submitted.amount,
+            timeout_at(until, Appended::wait(session.gateway(), &handle, submitted)).await.ok(),
+        ),
+        State::Forwarded(Forwarding { partition, amount, result }) => {
+            (partition, amount, timeout_at(until, result).await.ok().and_then(Result::ok))
+        }
         State::Refused { error_code, message, records, partition } => {
             // A record without words of its own has the partition's.
             let record = |at: u32| produce::RecordError { batch_index: at as i32, batch_index_error_message: None };
@@ -229,39 +249,31 @@ async fn settle(
             return produce::Partition { record_errors, ..refused(session, index, error_code, message, partition) };
         }
     };
-    let outcome: Outcome = match tokio::time::timeout_at(until, submitted.outcome).await {
-        Ok(Ok(outcome)) => outcome,
-        Ok(Err(_)) => {
-            let message = "the partition moved while the batch was in flight".to_owned();
-            return refused(session, index, code::NOT_LEADER_OR_FOLLOWER, message, Some(handle.id));
-        }
-        Err(_) => {
-            let message = "not acknowledged within the request's timeout; it may still be stored".to_owned();
-            return refused(session, index, code::REQUEST_TIMED_OUT, message, None);
-        }
+    let Some(Appended { error, base_offset, append_time_ms, log_start }) = appended else {
+        let message = "not acknowledged within the request's timeout; it may still be stored".to_owned();
+        return refused(session, index, code::REQUEST_TIMED_OUT, message, None);
     };
-    match outcome {
-        Ok(completed) => {
+    match error.map(|error| (error.error_code().unwrap_or(ErrorCode::Internal), error.message)) {
+        None => {
             queued.into_iter().for_each(|queued| session.lineup.stored(queued));
-            handle.counters(&session.gateway().telemetry.usage).taken(Door::Kafka, submitted.amount);
-            client.taken(Door::Kafka, submitted.amount);
+            client.taken(Door::Kafka, amount);
             produce::Partition {
                 index,
-                base_offset: completed.base_offset,
-                log_append_time_ms: submitted.append_time_ms,
-                log_start_offset: handle.news().log_start,
+                base_offset,
+                log_append_time_ms: append_time_ms,
+                log_start_offset: log_start,
                 ..Default::default()
             }
         }
         // UNKNOWN_PRODUCER_ID would be fatal to a client that has no earlier batch left.
-        Err(refusal) if refusal.code == ErrorCode::UnknownProducer && queued.is_some_and(|queued| queued.waits) => {
+        Some((ErrorCode::UnknownProducer, _)) if queued.is_some_and(|queued| queued.waits) => {
             let message = "an earlier batch of this producer was rejected on this connection: retry".to_owned();
             refused(session, index, code::NOT_LEADER_OR_FOLLOWER, message, None)
         }
-        Err(refusal) => produce::Partition {
+        Some((error, reason)) => produce::Partition {
             // Java's producers go on after UNKNOWN_PRODUCER_ID only if they are told where the log starts.
-            log_start_offset: handle.news().log_start,
-            ..refused(session, index, errors::produce(refusal.code), refusal.reason, Some(handle.id))
+            log_start_offset: log_start,
+            ..refused(session, index, errors::produce(error), reason, Some(partition))
         },
     }
 }

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::lineup::Lineup;
 use super::listener::KafkaDoor;
+use super::relay::Relay;
 use crate::admin::Caller;
 
 /// One client, as the handlers of its requests see it.
@@ -23,6 +24,8 @@ pub struct Session {
     pub principal: Principal,
     /// What its producers have under way.
     pub lineup: Lineup,
+    /// Set if the client has reached this gateway through a shared address.
+    pub relay: Option<Arc<Relay>>,
     /// Of the connection: later ones have higher numbers.
     pub number: u64,
     over: AtomicBool,
@@ -52,6 +55,7 @@ impl Session {
             principal,
             lineup: Lineup::default(),
             number,
+            relay: None,
             over: AtomicBool::new(false),
             muted: Mutex::new(Instant::now()),
             login_until: Mutex::new(login_until),

@@ -97,6 +97,11 @@ impl Transactions {
         self.shared.connections.fetch_add(1, Ordering::Relaxed)
     }
 
+    /// The log of the id's coordinator. None: no transaction has begun in this cluster yet.
+    pub fn partition(&self, id: &str) -> Option<esker_types::PartitionId> {
+        TOPIC.partition_of(&self.shared.gateway, id)
+    }
+
     /// An error for whoever asked the wrong gateway: it says where the coordinator is.
     pub fn elsewhere(&self, id: &str, code: ErrorCode) -> ErrorInfo {
         match TOPIC.partition_of(&self.shared.gateway, id) {
