@@ -12,6 +12,7 @@ import runbook
 from drill import AS_SERVICE, Drill, Failed, wait
 from harness import launcher
 from harness.addresses import free_address
+from harness.balancer import share_address
 from harness.launcher import ONE_THREAD, ROLES, Node
 from store import Bucket
 
@@ -46,6 +47,8 @@ class Cluster:
         for node in self.nodes:
             self.place(node, f"{subnet}.{node.name.split('-')[1]}")
         self.voters = self.launcher.voters_option().removeprefix("--voters=")
+        if drill.shared:
+            share_address(self.launcher)
         self.launcher.issue_certificates()
 
     def place(self, node: Node, host: str) -> None:
@@ -168,5 +171,6 @@ class Cluster:
             "sasl.mechanism": "SCRAM-SHA-512",
             "sasl.username": user,
             "sasl.password": self.password,
+            "client.rack": self.drill.rack,
             "log_level": 0,
         }

@@ -35,6 +35,8 @@ class Drill:
         self.cleanup = contextlib.ExitStack()
         self.directory = Path(tempfile.mkdtemp(prefix=f"esker-drill-{name}-"))
         self.started = time.monotonic()
+        # Whether clients use a load balancer, and their `client.rack`.
+        self.shared, self.rack = False, ""
         self.results: list[tuple[str, str, str, bool]] = []
         self.tolerated: Counter[str] = Counter()
         programs = self.directory / "bin"

@@ -38,6 +38,8 @@ def main() -> int:
     parser.add_argument("--bench", type=Path, help="the esker-bench binary [default: the one beside esker]")
     parser.add_argument("--old", type=Path, help="for `upgrade`: the esker binary of an earlier release")
     parser.add_argument("--seed", type=int, default=1, help="selects the nodes that are restarted")
+    parser.add_argument("--shared", action="store_true", help="clients connect through HAProxy")
+    parser.add_argument("--rack", default="", choices=["a", "b", "c"], help="consumers read from followers in this zone")
     parser.add_argument("--keep", action="store_true", help="keep logs and data even if the drill passes")
     args = parser.parse_args()
     if not args.esker.is_file():
@@ -52,6 +54,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     bench = args.bench or args.esker.with_name("esker-bench")
     drill = Drill(args.name, args.esker.resolve(), args.seed, bench.resolve(), args.old and args.old.resolve())
+    drill.shared, drill.rack = args.shared, args.rack
     try:
         with drill.cleanup:
             DRILLS[args.name](drill)

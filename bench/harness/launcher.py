@@ -62,6 +62,8 @@ class Node:
         self.addresses = {listener: free_address() for listener in LISTENERS}
         self.overrides: dict[str, object] = {}
         self.environment: dict[str, str] = {}
+        # Like the cluster's, for this node alone.
+        self.wrapper: list[str] = []
         self.process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -134,6 +136,8 @@ class Cluster:
         self.is_standalone = tuple(names) == STANDALONE
         self.voters, self.bookies, self.gateways = (self.select(role) for role in ROLES)
         self.clients: list[subprocess.Popen[bytes]] = []
+        # Further host names in the nodes' certificates.
+        self.aliases: list[str] = []
         # The caller's ESKER_*, AWS_* and proxy variables could point a process at another cluster or bucket.
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.directory), "ESKER_LOG": os.environ.get("ESKER_LOG", "info"),
                             "AWS_EC2_METADATA_DISABLED": "true", **(environment or {})}
@@ -174,13 +178,20 @@ class Cluster:
         """By name or role, or `all`. A standalone process is each of them."""
         return [node for node in self.nodes if target in ("all", node.role, node.name) or self.is_standalone]
 
+    def spread_over_zones(self) -> None:
+        """Puts the nodes of each role in the zones z1, z2 and z3 in turn."""
+        for nodes in (self.bookies, self.gateways):
+            for index, node in enumerate(nodes):
+                node.overrides[f"{node.role}.zone"] = f"z{index % 3 + 1}"
+
     def voters_option(self) -> str:
         return "--voters=" + ",".join(f"{node.name}={node.address('internal')}" for node in self.voters)
 
     def issue_certificates(self) -> None:
         self.require("tls", "init")
         for node in self.nodes if self.mtls else self.gateways:
-            self.require("tls", "issue", f"--role={node.role}", f"--name={node.name}", f"--san={node.host}", f"--into={node.tls}")
+            hosts = [f"--san={host}" for host in (node.host, *self.aliases)]
+            self.require("tls", "issue", f"--role={node.role}", f"--name={node.name}", *hosts, f"--into={node.tls}")
             if node.tls != self.ca.parent:
                 shutil.copy(self.ca, node.tls)
         if self.mtls:
@@ -283,7 +294,7 @@ class Cluster:
             return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory, env=environment)
 
     def command_line(self, node: Node) -> list[str]:
-        command, settings = [*self.wrapper, str(self.esker), node.role, *self.options], self.configuration(node).items()
+        command, settings = [*self.wrapper, *node.wrapper, str(self.esker), node.role, *self.options], self.configuration(node).items()
         if self.is_standalone:
             command += [f"--data={node.data}", f"--object-store={self.bucket_url or 'none'}"]
             command += [f"--{listener}={node.address(listener)}" for listener in ("http", "kafka", "quic")]

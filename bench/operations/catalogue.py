@@ -50,6 +50,8 @@ CONFIGS = {
     "esker.forward.delays.ms": ["100,200"],
     FORWARD: ["due"],
     "esker.offload": ["true", "false"],
+    "esker.read.gateways": ["2"],
+    "esker.replication.path": ["bucket", "direct"],
     UNDO: ["0", "2000", "86400000"],
     "esker.write.quorum": ["2", "3"],
     "local.retention.ms": ["1", "-1", "-2"],
@@ -115,6 +117,7 @@ STEPS = BASIC | OPTIONAL
 # A step or config, and the steps that have little or no effect without it. `start-mirror` is too expensive to be implied.
 PREREQUISITES = {
     "max.message.bytes": ["produce-large"],
+    "esker.replication.path": ["produce-large"],
     "delete": ["create", "undelete", "purge"],
     "delete-records": ["undelete-records"],
     "commit": ["join", "delete-group"],
@@ -136,6 +139,8 @@ SETTINGS: Choices = {
     "gateway.objects.quiet-fold-age": [None, None, "3s"],
     "gateway.memory-limit": [None, None, "1GiB"],
     "gateway.append.bookie-connections": [None, "3"],
+    "gateway.zone": [None, "z1", "z2"],
+    "bookie.zone": [None, "z2"],
     "gateway.tail-cache": [None, None, "0B"],
     "bookie.read.tail-cache": [None, "0B", "64KiB"],
     "gateway.objects.share-below": [None, "0B"],

@@ -1,8 +1,5 @@
 """Consumers that read in their own zone (KIP-392): the owner is in one, the consumer and another gateway in the other."""
 
-import re
-import subprocess
-
 import clients
 
 TOPIC, COUNT, BATCH = "near", 600, 20
@@ -35,17 +32,9 @@ class Zones:
         found = client.read(TOPIC, 0, COUNT, rack=self.other.name)
         assert [offset for offset, _ in found] == list(range(COUNT)), f"{len(found)} records"
         assert all(got == expected for (_, got), expected in zip(found, self.written))
-        if stays_at_leader(client):
-            assert self.counted(self.other, "kafka_near_bytes") == served, "it read in its zone"
-            return
         assert self.counted(self.owner, "kafka_sent_near") > sent, "the owner did not send the consumer to its zone"
         served = self.counted(self.other, "kafka_near_bytes") - served
-        assert served > COUNT * 1000 / 2, f"{served} bytes were read in the zone"
-
-
-def stays_at_leader(client):
-    """Esker does not redirect the Fetch versions of librdkafka before 2.5. kcat uses the distribution's librdkafka."""
-    return client.name == "kcat" and re.search(r"librdkafka (1|2\.[0-4])\.", subprocess.check_output(["kcat", "-V"], text=True))
+        assert served > COUNT * 1000, f"{served} bytes were read in the zone"
 
 
 def checks(ring, present):
@@ -61,5 +50,4 @@ def checks(ring, present):
 
     yield "each gateway is in a zone of its own", prepare
     for client in able if made else []:
-        where = "everything at the leader" if stays_at_leader(client) else "closed segments in its zone, and the rest at the leader"
-        yield f"{client.name} reads {where}", lambda: made[0].read(client)
+        yield f"{client.name} reads everything in its zone", lambda: made[0].read(client)

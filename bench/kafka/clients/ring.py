@@ -4,6 +4,7 @@ do, times and idempotence.
 
     bench/kafka/run ESKER                          against `esker standalone`
     bench/kafka/run ESKER --cluster                against 3 bookies and 2 gateways, without a bucket
+    bench/kafka/run ESKER --shared                 the same in zones, behind HAProxy
     bench/kafka/run ESKER --every-pair             all clients read what all wrote: three times as long
     bench/kafka/run ESKER --aged                   records are read from the bucket, where only manifests list them
     bench/kafka/run ESKER --only groups,console    these parts alone
@@ -44,6 +45,7 @@ import streams
 import transactions
 import undelete
 import versions
+from harness.balancer import share_address
 from harness.launcher import STANDALONE, Cluster, node_names
 
 RECORDS = 300
@@ -60,7 +62,7 @@ class Ring:
 
     def __init__(self, arguments, broker):
         self.esker, self.node_folder, self.cluster = arguments.esker, arguments.node, arguments.cluster
-        self.every_pair, self.aged = arguments.every_pair, arguments.aged
+        self.every_pair, self.aged, self.shared = arguments.every_pair, arguments.aged, arguments.shared
         self.broker, self.gateways = broker, broker.gateways
         self.server, self.ca, self.bootstrap = broker.servers, str(broker.ca), self.gateways[0].address("kafka")
 
@@ -234,6 +236,9 @@ def run_lane(arguments, kinds, names):
     with Cluster(arguments.esker, folder, nodes, settings, mtls=True) as broker:
         if arguments.cluster:
             broker.bucket_url = ""
+        if arguments.shared:
+            broker.spread_over_zones()
+            share_address(broker)
         if "load" not in names:
             # The other lanes can stall a node for longer than the default.
             broker.settings["metadata.session-ttl"] = "10s"
@@ -267,6 +272,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--esker", required=True)
     parser.add_argument("--cluster", action="store_true")
+    parser.add_argument("--shared", action="store_true")
     parser.add_argument("--jobs", type=int, default=3, help="run this many brokers at once (default: %(default)s)")
     parser.add_argument("--node", default="node-clients", help="folder in which kafkajs is installed")
     parser.add_argument("--without", metavar="NAME,...", default="", help="clients that are left out")
@@ -274,7 +280,9 @@ def main():
     parser.add_argument("--aged", action="store_true", help=f"read from manifests in the bucket; runs {','.join(aged.PARTS)}")
     parser.add_argument("--every-pair", action="store_true", help="all read what all wrote, not each what the next one wrote")
     arguments = parser.parse_args()
-    unsuited = STANDALONE_ONLY if arguments.cluster else CLUSTER_ONLY
+    arguments.cluster |= arguments.shared
+    # These tell gateways apart by their addresses.
+    unsuited = STANDALONE_ONLY | CLUSTER_ONLY if arguments.shared else STANDALONE_ONLY if arguments.cluster else CLUSTER_ONLY
     names = arguments.only.split(",") if arguments.only else aged.PARTS if arguments.aged else [n for n in PARTS if n not in unsuited]
     if wrong := [name for name in names if name in unsuited or name not in PARTS | PROGRAMS]:
         parser.error(f"no such part {'with' if arguments.cluster else 'without'} --cluster: {','.join(wrong)}")

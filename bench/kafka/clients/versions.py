@@ -58,7 +58,8 @@ def java_quorum(ring: Any) -> None:
 
 def java_transactions(ring: Any) -> None:
     listed = java(ring, "transactions", "listed-[ab]", "listed-a", "listed-b", "listed-c", "not-listed-a")
-    assert sorted(listed) == ["listed-a", "listed-b"], listed
+    # Behind a shared address every broker returns all transactions, and Java concatenates the lists.
+    assert sorted(listed) == sorted(["listed-a", "listed-b"] * (len(ring.gateways) if ring.shared else 1)), listed
 
 
 def java_pending_upload(ring: Any) -> None:

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from harness.addresses import free_address
+from harness.balancer import share_address
 from harness.failure import wait_for
 from harness.launcher import SMALL, Cluster, node_names
 
@@ -25,6 +26,11 @@ class AgeingCluster(Cluster):
         for gateway in self.gateways:
             gateway.addresses["console"] = free_address()
             gateway.overrides["gateway.console.listen"] = gateway.address("console")
+
+    def balance(self) -> None:
+        """Zones and a shared address: about half of the connections read through a follower and write through an entry gateway."""
+        self.spread_over_zones()
+        share_address(self)
 
     def kill(self, target: str) -> None:
         """SIGKILL and restart. `target` is a node, a role or `all`."""

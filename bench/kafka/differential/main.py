@@ -53,6 +53,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--kind", default="", metavar="REGEX", help="shrink only the kinds of failure that match (default: all)")
     parser.add_argument("--clusters", type=int, default=6, help="run this many Esker clusters at once (default: %(default)s)")
     parser.add_argument("--sharing", type=int, default=28, help="run this many scripts at once on a cluster (default: %(default)s)")
+    parser.add_argument("--balanced", action="store_true", help="use zones, HAProxy and a replication path that changes at random")
     return parser.parse_args()
 
 
@@ -121,7 +122,8 @@ def main() -> None:
     kafka = ApacheKafka(options.libs, directory / "kafka", KAFKA_PROPERTIES)
     try:
         kafka.start()
-        passed = run(Runner(options.esker.resolve(), kafka.addresses[1], directory, options.clusters, options.sharing), scripts, options)
+        runner = Runner(options.esker.resolve(), kafka.addresses[1], directory, options.clusters, options.sharing, options.balanced)
+        passed = run(runner, scripts, options)
     finally:
         kafka.stop()
         shutil.rmtree(kafka.data(1), ignore_errors=True)

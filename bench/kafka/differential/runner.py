@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from random import Random
 from typing import Any, NamedTuple
 
 import ageing
@@ -99,6 +100,7 @@ class Runner:
     # How many clusters run at once, and how many scripts share one.
     clusters: int
     sharing: int
+    balanced: bool = False
 
     def run(self, scripts: list[Script]) -> Iterator[tuple[int, Outcome]]:
         """Yields the index and outcome of each script as its cluster finishes."""
@@ -121,6 +123,8 @@ class Runner:
         cluster = AgeingCluster(self.esker, directory, next((step.args for step in batch[0][1] if step.verb == "cluster"), {}))
         rendezvous, outcomes = Rendezvous(len(batch)), [Outcome(directory) for _ in batch]
         try:
+            if self.balanced:
+                cluster.balance()
             cluster.bootstrap()
             threads = [threading.Thread(target=self.run_script, args=(script, cluster, rendezvous, outcome), daemon=True)
                        for (_, script), outcome in zip(batch, outcomes, strict=True)]
@@ -133,14 +137,23 @@ class Runner:
             for (_, script), outcome in zip(batch, outcomes, strict=True):
                 outcome.fail(failure, len(script) - 1)
         finally:
-            cluster.stop(cluster.nodes)
+            cluster.__exit__()
         for path in (cluster.bucket, cluster.ca.parent, *(node.data for node in cluster.nodes)):
             shutil.rmtree(path, ignore_errors=True)
         return [(index, outcome) for (index, _), outcome in zip(batch, outcomes, strict=True)]
 
     def run_script(self, script: Script, cluster: AgeingCluster, rendezvous: Rendezvous, outcome: Outcome) -> None:
         world = World(self.kafka, cluster, rendezvous.together)
-        run_steps(world, script, lambda step: STEPS[step.verb](world, step), rendezvous, outcome)
+        random = Random(str(script))
+
+        def run(step: Step) -> None:
+            if self.balanced and step.topic in world.topics and random.random() < 0.2:
+                change = {"esker.replication.path": random.choice(["direct", "bucket"])}
+                if world.topics[step.topic].storage.get("esker.offload") != "false":
+                    world.counts[f"replication path: {topics.alter(world.esker, world.topics[step.topic].name, change)}"] += 1
+            STEPS[step.verb](world, step)
+
+        run_steps(world, script, run, rendezvous, outcome)
 
 
 def run_steps(world: World, script: Script, run: Callable[[Step], None], rendezvous: Rendezvous, outcome: Outcome) -> None:

@@ -1,6 +1,7 @@
 """Where Esker stores the segments of a partition, from the JSON API of its console."""
 
 import http.client
+import itertools
 import json
 from typing import NamedTuple
 
@@ -32,9 +33,12 @@ class Console:
 
     def segments(self, log: Log) -> list[Segment]:
         """Oldest first. The open segment may be empty."""
+        in_turn = itertools.cycle(self.connections.values())
+
         def ask_leader() -> tuple[bool, bytes]:
             try:
-                connection = self.connections[log.client.leader(log.topic, log.index)()]
+                # Behind a shared address, any of them can be the leader's.
+                connection = self.connections.get(log.client.leader(log.topic, log.index)()) or next(in_turn)
                 connection.request("GET", f"/api/v1/topics/{log.topic}/segments?partition={log.index}")
                 response = connection.getresponse()
                 body = response.read()

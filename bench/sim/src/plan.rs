@@ -179,6 +179,8 @@ pub struct Plan {
     pub rewrites: bool,
     /// The partition is a mirror of another cluster's, and is then promoted.
     pub mirror: bool,
+    /// Consumers also read through followers, and batches are staged at bookies.
+    pub followers: bool,
     /// After all else the log keeps little while it is written.
     pub steady: bool,
     /// Bookies sort their closed journal files.
@@ -205,6 +207,8 @@ pub const WITH_ZONES: u64 = 1 << 39;
 pub const WITH_EXPIRY: u64 = 1 << 40;
 /// From here on the topic is a mirror.
 pub const WITH_MIRROR: u64 = 1 << 50;
+/// From here on with followers and staging. Odd seeds also have transactions.
+pub const WITH_FOLLOWERS: u64 = 1 << 52;
 
 const QUORUMS: [(u8, u8); 6] = [(1, 1), (2, 2), (3, 2), (3, 3), (4, 3), (5, 3)];
 
@@ -244,6 +248,7 @@ impl Plan {
             transactions: false,
             rewrites: false,
             mirror: false,
+            followers: false,
             zones: None,
             steady: Rng::new(seed ^ 0x57ea_d1e5).chance(100),
             sorts: Rng::new(seed ^ 0x5027_f11e).chance(400),
@@ -260,7 +265,13 @@ impl Plan {
         match seed {
             ..WITH_ROLLBACKS => {}
             WITH_ROLLBACKS..WITH_BUCKET => plan.add_rollbacks(),
-            WITH_MIRROR.. => plan.add_mirror(),
+            WITH_FOLLOWERS.. => {
+                plan.followers = true;
+                if seed % 2 == 1 {
+                    plan.add_transactions(&mut Rng::new(seed ^ 0x7a_25ac_7105));
+                }
+            }
+            WITH_MIRROR..WITH_FOLLOWERS => plan.add_mirror(),
             WITH_EXPIRY..WITH_MIRROR => plan.add_expiry(&mut Rng::new(seed ^ 0x0e8b_12e5)),
             WITH_ZONES..WITH_EXPIRY => plan.add_zones(&mut Rng::new(seed ^ 0x0002_04e5)),
             WITH_BUCKET..WITH_MACHINES => plan.add_objects(&mut Rng::new(seed ^ 0x0b1e_c700_a11d)),

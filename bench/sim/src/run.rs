@@ -95,6 +95,8 @@ impl<R: Rules> World<R> {
             connections: 0,
             machines_end: false,
             mirror: Mirror::new(plan.seed),
+            followers: Default::default(),
+            stages: Default::default(),
             nemesis,
             objects: Objects::new(&plan),
             partitions: Vec::new(),

@@ -14,6 +14,7 @@ use esker_wire::batch::Batch;
 use crate::bookie::{Bookie, Journaled};
 use crate::client::{Fetched, Producer, Reader};
 use crate::expiry::Expiry;
+use crate::followers::Followers;
 use crate::gateway::Gateway;
 use crate::machines::{Asked, Asker as MachineAsker, Told};
 use crate::metadata::{Asker, Metadata};
@@ -25,6 +26,7 @@ use crate::oracle::Oracle;
 use crate::plan::{Fault, Plan};
 use crate::queue::Queue;
 use crate::sometimes::{Case, Sometimes};
+use crate::staging::Stages;
 use crate::trace::Trace;
 use crate::transactions::{Carried, Ledger, Questioner, Teller};
 use crate::zones::ThirdZone;
@@ -33,6 +35,8 @@ use crate::zones::ThirdZone;
 #[derive(Clone, Debug)]
 pub enum Message {
     Add(Add),
+    /// An ADD that leaves out staged records.
+    StagedAdd(esker_types::Frame),
     AddAnswer(AddAnswer),
     Fence {
         member: Member,
@@ -293,6 +297,8 @@ pub struct World<R: Rules> {
     /// No machine serves any more: the run looks at what is left.
     pub machines_end: bool,
     pub mirror: Mirror,
+    pub followers: Followers<R>,
+    pub stages: Stages,
     pub nemesis: Nemesis,
     pub objects: Objects,
     /// Partitions that still exist.
@@ -329,6 +335,9 @@ impl<R: Rules> World<R> {
     pub fn step(&mut self) -> bool {
         let Some(what) = self.queue.pop() else { return false };
         self.happen(what);
+        if self.plan.followers {
+            self.follower_step();
+        }
         true
     }
 

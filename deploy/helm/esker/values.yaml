@@ -40,6 +40,8 @@ gateway:
   login: []
   # TLS for Kafka's clients inside of the cluster. Esker's own always have it.
   kafkaTls: false
+  # Kafka clients inside Kubernetes use only the Service, which prefers gateways in their zone. Requires Kubernetes 1.31.
+  sharedAddress: false
   settings: {}
   resources:
     requests: { cpu: "1", memory: 2Gi }

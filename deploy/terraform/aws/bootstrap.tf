@@ -1,9 +1,10 @@
-# One name for Kafka clients, which wait for a timeout at each unused gateway address. Only bootstrap connections pass the load
-# balancer: clients produce and consume at the gateways' own addresses.
+# One name for Kafka clients, which wait for a timeout at each unused gateway address. Unless it is a shared address, only
+# bootstrap connections pass the load balancer, and clients produce and consume at the gateways' own addresses.
 
 locals {
-  bootstrap_count = var.bootstrap_load_balancer ? 1 : 0
-  bootstrap_ports = var.bootstrap_load_balancer ? { kafka = local.doors.kafka.port, health = local.http.gateway } : {}
+  has_balancer    = var.bootstrap_load_balancer || var.shared_address
+  bootstrap_count = local.has_balancer ? 1 : 0
+  bootstrap_ports = local.has_balancer ? { kafka = local.doors.kafka.port, health = local.http.gateway } : {}
 }
 
 resource "aws_lb" "bootstrap" {
@@ -13,7 +14,8 @@ resource "aws_lb" "bootstrap" {
   internal                         = true
   subnets                          = [for ids in { for subnet in local.subnets : subnet.zone => subnet.id... } : ids[0]]
   security_groups                  = aws_security_group.bootstrap[*].id
-  enable_cross_zone_load_balancing = true
+  enable_cross_zone_load_balancing = !var.shared_address
+  dns_record_client_routing_policy = var.shared_address ? "availability_zone_affinity" : "any_availability_zone"
   tags                             = var.tags
   depends_on                       = [aws_ec2_subnet_cidr_reservation.gateways]
 }
@@ -26,6 +28,9 @@ resource "aws_lb_target_group" "bootstrap" {
   protocol    = "TCP"
   port        = local.doors.kafka.port
   tags        = var.tags
+
+  # For host ACLs. The PROXY protocol would also apply to the health check.
+  preserve_client_ip = var.shared_address
 
   health_check {
     protocol            = "HTTP"
@@ -69,7 +74,7 @@ resource "aws_security_group" "bootstrap" {
 }
 
 resource "aws_vpc_security_group_ingress_rule" "bootstrap_clients" {
-  for_each          = { for key, cidr in local.client_cidrs : key => cidr if var.bootstrap_load_balancer }
+  for_each          = { for key, cidr in local.client_cidrs : key => cidr if local.has_balancer }
   security_group_id = aws_security_group.bootstrap[0].id
   description       = "Clients"
   cidr_ipv4         = each.value

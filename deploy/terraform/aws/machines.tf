@@ -53,6 +53,7 @@ locals {
     server    = local.server
     login     = jsonencode(var.login)
     kafka_tls = var.kafka_tls
+    shared    = var.shared_address && machine.role == "gateway" ? "${aws_lb.bootstrap[0].dns_name}:9092" : ""
     cache_gib = var.gateways.cache_gib
   }) }
 }

@@ -16,7 +16,7 @@ output "esker_server" {
 
 output "kafka_bootstrap_servers" {
   description = "For Kafka clients: the load balancer, or without it all gateway addresses, used or not."
-  value       = var.bootstrap_load_balancer ? "${aws_lb.bootstrap[0].dns_name}:9092" : replace(local.server, ":4433", ":9092")
+  value       = local.has_balancer ? "${aws_lb.bootstrap[0].dns_name}:9092" : replace(local.server, ":4433", ":9092")
 }
 
 output "certificates" {

@@ -182,6 +182,12 @@ variable "bootstrap_load_balancer" {
   default     = false
 }
 
+variable "shared_address" {
+  description = "All Kafka traffic passes the load balancer, which prefers the client's zone and is billed per GB. Requires cluster version 13. In a running cluster, turn on bootstrap_load_balancer first."
+  type        = bool
+  default     = false
+}
+
 variable "administrator" {
   description = "A small instance inside, from which `esker` reaches all nodes, for those without another way into the VPC. One comes to it by SSM."
   type        = bool

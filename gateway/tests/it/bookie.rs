@@ -4,10 +4,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use esker_bookie_core::wire::{
     Add, AddStatus, AddStatusKind, FenceItem, FenceRequest, FenceResponse, FenceResult, FenceVerdict, Read,
-    ReadResponse, ReadStatus,
+    ReadResponse, ReadStatus, Stage,
 };
 use esker_net::{Address, BoxFuture, ConnectionCtx, Network, Service, serve};
-use esker_types::{Epoch, Frame, Member, PartitionId, SegmentId, opcode};
+use esker_types::{AllRules, Epoch, Frame, Member, PartitionId, SegmentId, Time, opcode};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -53,7 +53,12 @@ impl Disk {
         let address = Address::InProcess(format!("bookie-{}", self.member.bookie));
         let listener = network.listen(&address).await.expect("free name");
         let reads_held = watch::Sender::new(false);
-        let front = Arc::new(Front { disk: self.clone(), held: held.subscribe(), reads_held: reads_held.clone() });
+        let front = Arc::new(Front {
+            stage: Mutex::new(Stage::new(STAGE_BYTES)),
+            disk: self.clone(),
+            held: held.subscribe(),
+            reads_held: reads_held.clone(),
+        });
         let task = tokio::spawn(serve(listener, front, cancel.clone()));
         Bookie { cancel, task, held, reads_held }
     }
@@ -183,7 +188,11 @@ impl Bookie {
     }
 }
 
+/// Larger batches are confirmed and then missing.
+pub const STAGE_BYTES: usize = 500_000;
+
 struct Front {
+    stage: Mutex<Stage>,
     disk: Disk,
     held: watch::Receiver<bool>,
     reads_held: watch::Sender<bool>,
@@ -199,12 +208,16 @@ impl Service for Front {
             match frame.opcode {
                 opcode::bookie::ADD => {
                     let released = self.held.clone().wait_for(|held| !held).await.is_ok();
-                    let add = Add::from_frame(&frame).expect("gateways send whole entries");
+                    let add = Add::from_frame_with::<AllRules>(&frame, |rest, omitted| {
+                        self.stage.lock().complete(rest, omitted)
+                    });
+                    let add = add.expect("gateways send whole entries");
                     if released {
                         let _ = ctx.tx.send(self.disk.add(&add).to_frame()).await;
                     }
                     None
                 }
+                opcode::STAGE => self.stage.lock().on_request(Time::ZERO, &frame).ok().map(|()| frame.answer(&())),
                 opcode::bookie::FENCE => {
                     let request = FenceRequest::from_frame(&frame).expect("gateways send whole fences");
                     let results = request.items.iter().map(|item| self.disk.fence(item)).collect();

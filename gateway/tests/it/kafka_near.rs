@@ -4,6 +4,7 @@ use esker_kafka::{Request, Response, code, fetch, metadata};
 use esker_types::{ByteCount, Quorum};
 use esker_wire::batch::Compression;
 
+use crate::consumers::leader;
 use crate::kafka_client::{Kafka, address, batch, fetch_of, values};
 use crate::world::{World, within};
 
@@ -43,11 +44,6 @@ async fn fetch(kafka: &mut Kafka, version: i16, topic: &str, offset: i64, rack: 
     kafka.fetch(version, request).await.responses.remove(0).partitions.remove(0)
 }
 
-/// Asks until the other gateway has heard that something is closed.
-async fn until_known(near: &mut Kafka, topic: &str, rack: &str) {
-    within(async { while fetch(near, 12, topic, 0, rack).await.error_code != code::NONE {} }).await;
-}
-
 /// The broker id of a gateway, as clients are told it.
 async fn id_of(kafka: &mut Kafka, world: &World, name: &str) -> i32 {
     let Response::Metadata(answer) = kafka.ask(12, Request::Metadata(metadata::Request::default())).await else {
@@ -60,44 +56,27 @@ async fn id_of(kafka: &mut Kafka, world: &World, name: &str) -> i32 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_reads_what_is_closed_in_its_zone_and_the_rest_at_the_owner() {
+async fn a_follower_serves_closed_segments_and_the_live_tail() {
     let world = world().await;
-    let mut any = Kafka::connect(&world, "gateway-1").await;
-    any.create("near", 1, &[("segment.bytes", "65536")]).await;
+    Kafka::connect(&world, "gateway-1").await.create("near", 1, &[("segment.bytes", "65536")]).await;
     let (owner, other) = owner_and_other(&world, "near");
     let (mut far, mut near) = (Kafka::connect(&world, &owner).await, Kafka::connect(&world, &other).await);
     write(&mut far, "near", 100).await;
-    let other_id = id_of(&mut far, &world, &other).await;
-
-    until_known(&mut near, "near", &other).await;
-
-    let sent = fetch(&mut far, 12, "near", 0, &other).await;
-    assert_eq!((sent.error_code, sent.preferred_read_replica), (code::NONE, other_id));
-    assert!(sent.records.is_empty() && sent.high_watermark == 100);
-
-    let (mut offset, mut at_other, mut at_owner) = (0, 0, 0);
-    let mut goes_to_owner = false;
+    world.views_are_current().await;
+    let mut offset = 0;
     while offset < 100 {
-        let answer = match goes_to_owner {
-            false => fetch(&mut near, 12, "near", offset, &other).await,
-            true => fetch(&mut far, 12, "near", offset, &other).await,
-        };
-        assert_eq!(answer.preferred_read_replica, -1, "nobody is sent to and fro");
-        let end = if goes_to_owner { 100 } else { -1 };
-        assert_eq!((answer.high_watermark, answer.last_stable_offset), (end, end), "only the owner knows the end");
-        if answer.error_code == code::OFFSET_NOT_AVAILABLE {
-            assert!(answer.records.is_empty() && !goes_to_owner);
-            goes_to_owner = true;
-            continue;
-        }
-        assert_eq!(answer.error_code, code::NONE);
+        let answer = fetch(&mut near, 11, "near", offset, &other).await;
+        assert_eq!((answer.error_code, answer.high_watermark, answer.preferred_read_replica), (code::NONE, 100, -1));
         for (found, value) in values(&answer.records) {
             assert_eq!((found, value.split(' ').next()), (offset, Some(offset.to_string().as_str())));
             offset += 1;
-            *(if goes_to_owner { &mut at_owner } else { &mut at_other }) += 1;
         }
     }
-    assert!(at_other >= 10 && at_owner >= 1, "{at_other} records were read near, {at_owner} at the owner");
+    let waiting =
+        fetch::Request { rack_id: other, min_bytes: 1, max_wait_ms: 30_000, ..fetch_of("near", &[(0, 100)], 100) };
+    let newest = batch(Compression::None, 1, &["new"], None).into_bytes();
+    let (answer, _) = tokio::join!(near.fetch(12, waiting), far.produce(9, "near", 0, newest));
+    assert_eq!(values(&answer.responses[0].partitions[0].records), [(100, "new".to_owned())]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -109,48 +88,73 @@ async fn only_consumers_of_another_zone_with_a_gateway_are_sent_away_and_only_on
     let mut far = Kafka::connect(&world, &owner).await;
     write(&mut far, "once", 40).await;
     for rack in ["", "nowhere", owner.as_str()] {
-        let here = fetch(&mut far, 12, "once", 0, rack).await;
+        let here = fetch(&mut leader(&world, "once").await, 12, "once", 0, rack).await;
         assert_eq!(here.preferred_read_replica, -1, "rack {rack:?}");
         assert_eq!(values(&here.records)[0].0, 0);
     }
-    // What no version below 11 can say is not acted on, and clients of version 11 might not come back.
     assert_eq!(values(&fetch(&mut far, 10, "once", 0, "").await.records)[0].0, 0);
-    let stays = fetch(&mut far, 11, "once", 0, &other).await;
-    assert_eq!((stays.preferred_read_replica, values(&stays.records)[0].0), (-1, 0));
-    // The end is written here: nobody need go away for it.
-    assert_eq!(fetch(&mut far, 12, "once", 40, &other).await.preferred_read_replica, -1);
     let other_id = id_of(&mut far, &world, &other).await;
     assert_eq!(fetch(&mut far, 12, "once", 0, &other).await.preferred_read_replica, other_id);
     // Back so soon: it could not read there.
     let here = fetch(&mut far, 12, "once", 0, &other).await;
     assert_eq!((here.preferred_read_replica, values(&here.records)[0].0), (-1, 0));
     let mut again = Kafka::connect(&world, &owner).await;
-    assert_eq!(fetch(&mut again, 12, "once", 0, &other).await.preferred_read_replica, other_id);
+    assert_eq!(fetch(&mut again, 11, "once", 40, &other).await.preferred_read_replica, other_id);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_other_gateway_never_says_that_an_offset_is_out_of_range() {
+async fn a_follower_reports_the_range_only_while_it_has_a_leader() {
     let mut world = world().await;
-    let mut any = Kafka::connect(&world, "gateway-1").await;
-    any.create("range", 1, &[("segment.bytes", "65536")]).await;
+    Kafka::connect(&world, "gateway-1").await.create("range", 1, &[]).await;
     let (owner, other) = owner_and_other(&world, "range");
     let (mut far, mut near) = (Kafka::connect(&world, &owner).await, Kafka::connect(&world, &other).await);
-    write(&mut far, "range", 40).await;
-    until_known(&mut near, "range", &other).await;
-    for offset in [-5, 40, 41, i64::MAX] {
-        let answer = fetch(&mut near, 12, "range", offset, &other).await;
-        assert_eq!((answer.error_code, answer.records.len()), (code::OFFSET_NOT_AVAILABLE, 0), "offset {offset}");
+    write(&mut far, "range", 1).await;
+    world.views_are_current().await;
+    for end in 2..50 {
+        far.produce(9, "range", 0, batch(Compression::None, 1, &["new"], None).into_bytes()).await;
+        let request = fetch::Request {
+            rack_id: other.clone(),
+            min_bytes: 1,
+            max_wait_ms: 1,
+            ..fetch_of("range", &[(0, end)], 100)
+        };
+        assert_eq!(near.fetch(12, request).await.responses[0].partitions[0].error_code, code::NONE, "offset {end}");
     }
-    // A consumer that is not of this zone has no business here.
+    for offset in [-5, 50, i64::MAX] {
+        assert_eq!(fetch(&mut near, 12, "range", offset, &other).await.error_code, code::OFFSET_OUT_OF_RANGE);
+    }
     for rack in ["", owner.as_str()] {
         assert_eq!(fetch(&mut near, 12, "range", 0, rack).await.error_code, code::NOT_LEADER_OR_FOLLOWER);
     }
-    // The owner does say it.
-    assert_eq!(fetch(&mut far, 12, "range", 41, &other).await.error_code, code::OFFSET_OUT_OF_RANGE);
-    // With the owner dead in the eyes of nobody but its clients, what is closed can still be read.
-    let dead = world.gateways.remove(&owner).expect("it runs");
-    dead.cancel.cancel();
-    drop(dead);
-    let answer = within(fetch(&mut near, 12, "range", 0, &other)).await;
-    assert_eq!((answer.error_code, values(&answer.records)[0].0), (code::NONE, 0));
+    // Its session lives on.
+    world.gateways.remove(&owner).expect("it runs").cancel.cancel();
+    within(async {
+        while fetch(&mut near, 12, "range", 50, &other).await.error_code != code::NOT_LEADER_OR_FOLLOWER {}
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn consumers_spread_over_the_gateways_that_metadata_lists() {
+    let mut world = World::new(1, Quorum { write: 1, ack: 1 }).await;
+    for n in 1..=4 {
+        world
+            .start_gateway_with(&format!("gateway-{n}"), |config| config.kafka.listen = "127.0.0.1:0".to_owned())
+            .await;
+    }
+    Kafka::connect(&world, "gateway-1").await.create("hot", 1, &[("esker.read.gateways", "3")]).await;
+    world.views_are_current().await;
+    let request = Request::Metadata(metadata::Request { topics: None, ..Default::default() });
+    let Response::Metadata(answer) = leader(&world, "hot").await.ask(12, request).await else {
+        panic!("another answer")
+    };
+    let listed = &answer.topics.iter().find(|topic| !topic.is_internal).expect("listed").partitions[0];
+    let mut chosen = Vec::new();
+    for _ in 0..30 {
+        let follower = fetch(&mut leader(&world, "hot").await, 12, "hot", 0, "").await.preferred_read_replica;
+        chosen.push(if follower < 0 { listed.leader_id } else { follower });
+    }
+    let counts: Vec<_> =
+        listed.replica_nodes.iter().map(|id| chosen.iter().filter(|each| *each == id).count()).collect();
+    assert_eq!(counts, [10; 3]);
 }

@@ -14,7 +14,7 @@ use esker_wire::batch::{Compression, ProducerStamp, split};
 use crate::kafka_client::{Kafka, batch, fetch_of, produce_of};
 use crate::world::{World, within};
 
-const TOPIC: &str = "accounts";
+pub const TOPIC: &str = "accounts";
 const ID: &str = "teller";
 
 async fn start() -> (World, Kafka) {
@@ -28,7 +28,7 @@ async fn start() -> (World, Kafka) {
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// Who writes under the transactional id, once its coordinator is there.
-async fn init(kafka: &mut Kafka) -> ProducerStamp {
+pub async fn init(kafka: &mut Kafka) -> ProducerStamp {
     let find = find_coordinator::Request { key: ID.to_owned(), key_type: 1, ..Default::default() };
     kafka.ask(3, Request::FindCoordinator(find)).await;
     loop {
@@ -53,7 +53,7 @@ async fn init(kafka: &mut Kafka) -> ProducerStamp {
     }
 }
 
-async fn join(kafka: &mut Kafka, me: ProducerStamp) -> i16 {
+pub async fn join(kafka: &mut Kafka, me: ProducerStamp) -> i16 {
     let topics = vec![add_partitions_to_txn::RequestTopic { name: TOPIC.to_owned(), partitions: vec![0] }];
     let request = add_partitions_to_txn::Request {
         v3_and_below_transactional_id: ID.to_owned(),
@@ -67,7 +67,7 @@ async fn join(kafka: &mut Kafka, me: ProducerStamp) -> i16 {
     answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
 }
 
-async fn write(kafka: &mut Kafka, version: i16, me: ProducerStamp, value: &str) -> i16 {
+pub async fn write(kafka: &mut Kafka, version: i16, me: ProducerStamp, value: &str) -> i16 {
     let mut batch = batch(Compression::None, 1, &[value], Some(me));
     batch.set_transactional();
     let mut request = produce_of(TOPIC, 0, batch.into_bytes(), -1);
@@ -78,7 +78,7 @@ async fn write(kafka: &mut Kafka, version: i16, me: ProducerStamp, value: &str) 
     answer.responses.remove(0).partition_responses.remove(0).error_code
 }
 
-async fn end(kafka: &mut Kafka, version: i16, me: ProducerStamp, committed: bool) -> end_txn::Response {
+pub async fn end(kafka: &mut Kafka, version: i16, me: ProducerStamp, committed: bool) -> end_txn::Response {
     let (transactional_id, producer_id, producer_epoch) = (ID.to_owned(), me.id, me.epoch);
     let request = end_txn::Request { transactional_id, producer_id, producer_epoch, committed };
     match kafka.ask(version, Request::EndTxn(request)).await {
@@ -101,7 +101,7 @@ fn seen(partition: &fetch::Partition) -> (Vec<i64>, Vec<(i64, i64)>) {
 }
 
 /// Until all is decided up to there.
-async fn stable(kafka: &mut Kafka, offset: i64) {
+pub async fn stable(kafka: &mut Kafka, offset: i64) {
     let reached = async {
         while committed(kafka, 0).await.last_stable_offset < offset {
             tokio::time::sleep(PAUSE).await;

@@ -13,7 +13,7 @@ use esker_bookie_core::journal::block::BlockWrite;
 use esker_bookie_core::journal::gc::{GcPolicy, SegmentGc};
 use esker_bookie_core::journal::space::{SpaceLevel, SpaceMarks};
 use esker_bookie_core::journal::{FileId, Lsn};
-use esker_bookie_core::owner::{Add, AddAnswer, AddAnswerKind, FenceAnswer, FenceAnswerKind};
+use esker_bookie_core::owner::{AddAnswer, AddAnswerKind, FenceAnswer, FenceAnswerKind};
 use esker_bookie_core::wire::{
     self, AddStatus, AddStatusKind, FenceItem, FenceRequest, FenceVerdict, Read, ReadStatus,
 };
@@ -154,7 +154,11 @@ impl<R: Rules> World<R> {
             return;
         }
         match message {
-            Message::Add(add) => self.on_add(b, from, add),
+            Message::Add(add) => self.on_add(b, from, (&add).into()),
+            Message::StagedAdd(frame) => {
+                let add = self.complete_add(b, &frame);
+                self.on_add(b, from, add);
+            }
             Message::Fence { member, segment, epoch } => {
                 let bookie = &mut self.bookies[b];
                 bookie.next_ticket += 1;
@@ -178,19 +182,9 @@ impl<R: Rules> World<R> {
         }
     }
 
-    fn on_add(&mut self, b: usize, from: Node, add: Add) {
+    fn on_add(&mut self, b: usize, from: Node, request: wire::Add) {
         let Node::Gateway(g) = from else { return };
-        let request = wire::Add {
-            instance: add.member.instance,
-            segment: add.segment,
-            entry: add.entry.header.entry,
-            req_epoch: add.req_epoch,
-            lac: add.lac,
-            crc: add.entry.crc(),
-            recovery: add.recovery,
-            bytes: add.entry.bytes.clone(),
-        };
-        debug_assert_eq!(request.verify().map_err(|e| e.to_string()), Ok(()));
+        debug_assert!(request.bytes.is_empty() || request.verify().is_ok());
         self.with_state(b, |state| state.on_add(ConnId(g.into()), request));
     }
 

@@ -58,7 +58,8 @@ impl<R: Rules> World<R> {
             Effect::SendAdd(add) => {
                 self.note_add(g, id, &add);
                 if let Some(b) = self.bookie_of(add.member) {
-                    self.send(here, Node::Bookie(b as u16), Message::Add(add));
+                    let message = self.add_message(g, add);
+                    self.send(here, Node::Bookie(b as u16), message);
                 }
             }
             Effect::SendFence { member, segment, epoch } => {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use esker_bookie_core::owner::AddAnswerKind;
 use esker_gateway_core::ask::Enrolled;
 use esker_gateway_core::partition::{EntriesRead, Event, Partition, Phase, ProposeOutcome, RecordRead, Tag, Ticket};
+use esker_gateway_core::spool::StagedBatches;
 use esker_metadata_core::{Command, GatewayAddresses, NodeRef, OpenSession, PartitionInfo, RegisterGateway, Reply};
 use esker_types::{BookieId, BootId, Entry, ErrorCode, GatewayId, Offset, PartitionId, Rules, SessionId, Time};
 
@@ -46,6 +47,7 @@ pub struct Hosted<R: Rules> {
     pub tail: BTreeMap<Offset, Entry>,
     pub reads: BTreeMap<Tag, PendingFetch>,
     pub fetches: u64,
+    pub staged: StagedBatches<R>,
     /// Newest segment that data went to, and the end of all data sent.
     sent: (u64, Offset),
     pub high_watermark: Offset,
@@ -244,6 +246,7 @@ impl<R: Rules> World<R> {
             tail: BTreeMap::new(),
             reads: BTreeMap::new(),
             fetches: 0,
+            staged: StagedBatches::default(),
             sent: (0, 0),
             high_watermark: 0,
             phase: Phase::Idle,
@@ -350,6 +353,7 @@ impl<R: Rules> World<R> {
                         }
                         let ticket = hosted.ticket();
                         hosted.asks.insert(ticket, ask);
+                        self.stage(g, partition, &batch);
                         self.partition_event(g, partition, Event::Append { ticket, batch, oldest: false, transaction });
                     }
                     None => {

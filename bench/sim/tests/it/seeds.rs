@@ -2,8 +2,8 @@ use std::time::Instant;
 
 use esker_sim::campaign::{campaign, offsets};
 use esker_sim::plan::{
-    Plan, WITH_BUCKET, WITH_EXPIRY, WITH_MACHINES, WITH_MIRROR, WITH_REWRITES, WITH_ROLLBACKS, WITH_TRANSACTIONS,
-    WITH_ZONES,
+    Plan, WITH_BUCKET, WITH_EXPIRY, WITH_FOLLOWERS, WITH_MACHINES, WITH_MIRROR, WITH_REWRITES, WITH_ROLLBACKS,
+    WITH_TRANSACTIONS, WITH_ZONES,
 };
 use esker_sim::run::run;
 use esker_sim::show::{number, show};
@@ -17,13 +17,14 @@ const SEEDS: u64 = 100_000;
 const SEEDS_FOR_ALL_CASES: u64 = 5_000;
 
 /// Each kind of run, its first seed, and the number of seeds of the log per seed of this kind.
-const KINDS: [(&str, u64, u64); 9] = [
+const KINDS: [(&str, u64, u64); 10] = [
     ("of the log", 0, 1),
     ("with rolled-back disks", WITH_ROLLBACKS, 20),
     ("with a bucket", WITH_BUCKET, 10),
     ("with retention by time", WITH_EXPIRY, 20),
     ("with a mirror", WITH_MIRROR, 20),
     ("with zones", WITH_ZONES, 200),
+    ("with followers and staging", WITH_FOLLOWERS, 40),
     ("of machines", WITH_MACHINES, 10),
     ("with transactions", WITH_TRANSACTIONS, 20),
     ("with rewritten segments", WITH_REWRITES, 10),

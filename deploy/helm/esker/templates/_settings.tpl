@@ -54,6 +54,9 @@ bookie.data-dir: /var/lib/esker/disk/bookie
 gateway.internal.listen: "{{ $listen }}:4434"
 gateway.quic.listen: "{{ $listen }}:4433"
 gateway.kafka.listen: "{{ $listen }}:9092"
+{{- if $values.gateway.sharedAddress }}
+gateway.kafka.shared-address: true
+{{- end }}
 {{- with $values.gateway.login }}
 gateway.quic.login: {{ toJson . }}
 gateway.kafka.login: {{ toJson . }}
@@ -103,7 +106,11 @@ gateway.listeners.outside.key: /etc/esker/outside/tls.key
 - { name: ESKER_GATEWAY__INTERNAL__ADVERTISED, value: "{{ $host }}:4434" }
 - { name: ESKER_GATEWAY__QUIC__CERT, value: {{ $cert }} }
 - { name: ESKER_GATEWAY__QUIC__KEY, value: /etc/esker/tls/{{ $file }}.key }
+{{- if $values.gateway.sharedAddress }}
+- { name: ESKER_GATEWAY__KAFKA__ADVERTISED, value: "{{ include "esker.name" .root }}.{{ .root.Release.Namespace }}.svc.{{ $values.clusterDomain }}:9092" }
+{{- else }}
 - { name: ESKER_GATEWAY__KAFKA__ADVERTISED, value: "{{ $host }}:9092" }
+{{- end }}
 {{- if $values.gateway.kafkaTls }}
 - { name: ESKER_GATEWAY__KAFKA__CERT, value: {{ $cert }} }
 - { name: ESKER_GATEWAY__KAFKA__KEY, value: /etc/esker/tls/{{ $file }}.key }

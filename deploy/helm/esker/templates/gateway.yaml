@@ -2,7 +2,7 @@
 {{- $of := dict "root" . "role" "gateway" }}
 {{- $name := include "esker.name" . }}
 {{- $outside := .Values.gateway.outside }}
-# For a client's first question, inside of the cluster. Then it goes to each gateway's own address.
+# The bootstrap address inside Kubernetes. With gateway.sharedAddress, Kafka clients use no other.
 apiVersion: v1
 kind: Service
 metadata:
@@ -13,6 +13,9 @@ spec:
   ports:
     - { name: quic, port: 4433, protocol: UDP }
     - { name: kafka, port: 9092 }
+{{- if .Values.gateway.sharedAddress }}
+  trafficDistribution: PreferClose
+{{- end }}
 {{- with .Values.gateway.autoscaling }}
 {{- if .enabled }}
 ---

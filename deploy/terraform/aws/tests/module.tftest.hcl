@@ -135,6 +135,23 @@ run "one_bootstrap_name" {
   }
 }
 
+run "shared_address" {
+  command = apply
+
+  variables {
+    shared_address = true
+  }
+
+  assert {
+    condition     = output.kafka_bootstrap_servers == "bootstrap.example.com:9092" && strcontains(local.user_data["gateway"], "kafka.advertised = \"bootstrap.example.com:9092\"")
+    error_message = "clients and gateways use one name"
+  }
+  assert {
+    condition     = !aws_lb.bootstrap[0].enable_cross_zone_load_balancing && aws_lb.bootstrap[0].dns_record_client_routing_policy == "availability_zone_affinity"
+    error_message = "connections stay in the client's zone"
+  }
+}
+
 run "mistakes_are_named" {
   command = plan
 

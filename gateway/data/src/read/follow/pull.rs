@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use esker_bookie_client::ReadRange;
 use esker_bookie_core::wire::{TAIL_RANGES_MAX, TailRange, TailRequest};
+use esker_metadata_core::State;
 use esker_types::{BookieId, Entry, EntryKind, Member, PartitionId, SegmentId};
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
@@ -15,6 +16,8 @@ use crate::storage::tail::CachedEntry;
 
 /// The longest delay of a mark.
 const PULL_MAX: Duration = Duration::from_millis(500);
+/// The first mark of a segment can arrive before its metadata.
+const METADATA_WAIT: Duration = Duration::from_millis(50);
 /// For how long another replica is preferred to one that failed.
 const AVOID: Duration = Duration::from_secs(2);
 /// The number and the size of concurrent reads after a miss.
@@ -46,6 +49,15 @@ impl Puller {
 
     pub async fn pull(&mut self, path: &ReadPath, ranges: Vec<(PartitionId, TailRange)>) {
         self.failed.retain(|_, at| at.elapsed() < AVOID);
+        let view = &path.cluster.view;
+        let until_known = async {
+            while let revision = view.revision()
+                && view.read(|state| ranges.iter().any(|(_, range)| is_ahead(state, range.segment())))
+            {
+                view.changed(revision).await;
+            }
+        };
+        _ = timeout(METADATA_WAIT, until_known).await;
         let mut by_member = BTreeMap::<Member, Vec<Missing>>::new();
         for (cache_key, range) in ranges {
             if let Some(member) = self.replica(path, range.segment()) {
@@ -69,6 +81,12 @@ impl Puller {
         let is_usable = |bookie| !self.failed.contains_key(&(segment, bookie)) && !path.storage.bookies.is_down(bookie);
         path.nearest_first(segment, members).into_iter().find(|member| is_usable(member.bookie))
     }
+}
+
+fn is_ahead(state: &State, segment: SegmentId) -> bool {
+    state.partition(segment.partition).is_some_and(|record| {
+        record.open.as_ref().map(|open| open.n).or(record.last.as_ref().map(|last| last.n)) < Some(segment.n)
+    })
 }
 
 async fn pull_from(path: &ReadPath, member: Member, all: &mut Vec<Missing>) {

@@ -30,6 +30,7 @@ use crate::listeners::kafka::connection::Counted;
 /// From a batch's arrival. A move takes less; after a failure of the leader the client retries.
 const RESEND_FOR: Duration = Duration::from_secs(3);
 const RESEND_PAUSE: Duration = Duration::from_millis(20);
+const INTERRUPTED: &str = "the leader was lost while the batch was in flight; it may still be stored";
 
 pub struct Forwarding {
     pub partition: PartitionId,
@@ -145,7 +146,11 @@ impl Relay {
                 Some(result) = results.next() => {
                     let Some(job) = queue.first_in_flight() else { continue };
                     let (attempt, has_time) = (attempt(result.error.as_ref()), job.arrived.elapsed() < RESEND_FOR && !job.is_abandoned());
-                    job.result = result;
+                    job.result = match attempt {
+                        // After NOT_LEADER_OR_FOLLOWER, librdkafka sends a batch again even if it has no retries.
+                        Attempt::Interrupted => Appended::failed(ErrorInfo::new(ErrorCode::TimedOutUnknown, INTERRUPTED)),
+                        _ => result,
+                    };
                     queue.finish(attempt, has_time).into_iter().for_each(|job| _ = job.reply.send(job.result));
                     if attempt != Attempt::Stored && results.is_empty() && !queue.is_empty() {
                         tokio::time::sleep(RESEND_PAUSE).await;
@@ -202,12 +207,7 @@ impl Relay {
             return failed(ErrorCode::NotOwner, "the partition's leader cannot be reached");
         };
         self.count(partition, bytes);
-        let lost = || {
-            Appended::failed(ErrorInfo::new(
-                ErrorCode::Moved,
-                "the link to the leader failed while the batch was in flight",
-            ))
-        };
+        let lost = || Appended::failed(ErrorInfo::new(ErrorCode::Moved, INTERRUPTED));
         response
             .map(move |response| response.ok().and_then(|frame| frame.decode_control().ok()).unwrap_or_else(lost))
             .boxed()
