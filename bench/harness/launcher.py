@@ -27,6 +27,8 @@ SMALL: Settings = {
     "bookie.journal.file-bytes": "16MiB", "bookie.journal.prepare-bytes": "1MiB", "bookie.disk.reserve": "64MiB",
 }
 ONE_THREAD = {"TOKIO_WORKER_THREADS": "1"}
+# With zones, every batch of a topic with `esker.replication.path=bucket` passes the bucket.
+SPOOL_ALL: Settings = {"gateway.append.spool-wait": "5ms", "gateway.append.spool-object-min": "0B", "gateway.append.spool-batch-min": "0B"}
 ENFORCE_ACLS: Settings = {"gateway.kafka.rights": "rules"}
 
 

@@ -140,6 +140,8 @@ SETTINGS: Choices = {
     "gateway.memory-limit": [None, None, "1GiB"],
     "gateway.append.bookie-connections": [None, "3"],
     "gateway.zone": [None, "z1", "z2"],
+    # For a whole cluster, this also spreads the nodes over zones.
+    "gateway.append.spool-wait": [None, None, "5ms"],
     "bookie.zone": [None, "z2"],
     "gateway.tail-cache": [None, None, "0B"],
     "bookie.read.tail-cache": [None, "0B", "64KiB"],

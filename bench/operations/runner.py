@@ -15,7 +15,7 @@ import disasters
 import recovery
 from catalogue import CLUSTER_STEPS, CONFIGS, DISASTERS, SETTINGS, STEPS, WITHOUT_BUCKET
 from harness.failure import Failure
-from harness.launcher import ONE_THREAD, SMALL, STANDALONE, Cluster, node_names
+from harness.launcher import ONE_THREAD, SMALL, SPOOL_ALL, STANDALONE, Cluster, node_names
 from harness.script import Script, Step
 from wire import BROKER, Kafka
 from world import Site, Skipped, Undecided, World
@@ -108,10 +108,14 @@ class Runner:
         first, *shared = filter(is_shared, next(iter(scripts.values())))
         defaults = {key: value for key, value in first.args.items() if key.startswith("log.")}
         settings = {key: value for key, value in first.args.items() if key not in defaults}
+        spools = "gateway.append.spool-wait" in settings and not first.target
         with tempfile.TemporaryDirectory(prefix="esker-operations-") as directory:
             names = [first.target] if first.target else NODES
             with (Cluster(self.esker, Path(directory, "main"), names, FAST | settings, environment=ONE_THREAD) as main,
                   Cluster(self.esker, Path(directory, "source"), STANDALONE, FAST, environment=ONE_THREAD) as source):
+                if spools:
+                    main.settings = {**main.settings, **SPOOL_ALL}
+                    main.spread_over_zones()
                 site = Site(main, source, self.surface)
                 disasters.note_settings(site, settings)
                 players = [Player(site, name, script) for name, script in scripts.items()]

@@ -7,7 +7,7 @@ from typing import Any
 from harness.addresses import free_address
 from harness.balancer import share_address
 from harness.failure import wait_for
-from harness.launcher import SMALL, Cluster, node_names
+from harness.launcher import SMALL, SPOOL_ALL, Cluster, node_names
 
 AGEING = {
     "metadata.session-ttl": "6s", "metadata.objects.snapshot-interval": "5s", "gateway.objects.concurrency": 8,
@@ -31,6 +31,8 @@ class AgeingCluster(Cluster):
         """Zones and a shared address: about half of the connections read through a follower and write through an entry gateway."""
         self.spread_over_zones()
         share_address(self)
+        for gateway in self.gateways:
+            gateway.overrides |= SPOOL_ALL
 
     def kill(self, target: str) -> None:
         """SIGKILL and restart. `target` is a node, a role or `all`."""

@@ -133,6 +133,9 @@ class Runner:
             for thread in threads:
                 thread.join()
             cluster.check_health()
+            for name in ("spooled_bytes", "kafka_near_bytes", "kafka_relayed") if self.balanced else ():
+                count = sum(gateway.metric(f"esker_gateway_{name}_total") for gateway in cluster.gateways)
+                outcomes[0].counts[f"{name} since the last restart"] = int(count)
         except Failure as failure:
             for (_, script), outcome in zip(batch, outcomes, strict=True):
                 outcome.fail(failure, len(script) - 1)

@@ -1,14 +1,16 @@
-//! One producer behind a shared address (Z7 to Z10). The entry gateway's queue, the producer table and the transaction coordinator are
+//! One producer behind a shared address (Z7 to Z11). The entry gateway's queue, the producer table and the transaction coordinator are
 //! the real ones. Replication is left out: a leader stores a batch at once, or loses its response.
 
+use core::net::SocketAddr;
 use std::cell::Cell;
 use std::collections::{BTreeSet, VecDeque};
 
 use esker_gateway_core::ask::Answer;
 use esker_gateway_core::machine::{Effect, Machine};
 use esker_gateway_core::producers::{Admission, ProducerTable, Sequence, TableLimits};
-use esker_gateway_core::relay::{Attempt, ForwardQueue, Forwarded, TransactionGate};
+use esker_gateway_core::relay::{Attempt, ForwardQueue, Forwarded, RelayedClient, TransactionGate};
 use esker_gateway_core::transactions::{Config, Coordinator, End, Init, Join, Request, Response};
+use esker_metadata_core::rights::{self, Acl, Caller, Operation, Permission, ResourceKind};
 use esker_types::random::Rng;
 use esker_types::{Epoch, PartitionId, ProducerId, Rules, Time};
 
@@ -187,5 +189,39 @@ impl<R: Rules> Entries<R> {
             }
         }
         answer
+    }
+}
+
+/// Under random host ACLs, a relayed request is allowed exactly if both gateways would allow it on a direct connection.
+pub fn authorize<R: Rules>(seed: u64) -> Result<(), &'static str> {
+    let (mut rng, users) = (Rng::new(seed), ["User:a", "User:b"]);
+    let hosts = [1, 2, 3].map(|number| SocketAddr::from(([192, 0, 2, number], 9092)));
+    let acls = rights::Rules::new((0..4).map(|_| Acl {
+        name: "orders".to_owned(),
+        principal: rng.pick(&users).to_owned(),
+        host: if rng.one_in(4) { "*".to_owned() } else { rng.pick(&hosts).ip().to_string() },
+        permission: rng.pick(&[Permission::Allow, Permission::Allow, Permission::Deny]),
+        resource: ResourceKind::Topic,
+        pattern: rights::Pattern::Literal,
+        operation: Operation::Delete,
+    }));
+    let allows = |user: &str, host: SocketAddr, enforces: bool| {
+        !enforces || acls.allow(Caller::new(&[user], host.ip()), Operation::Delete, ResourceKind::Topic, "orders")
+    };
+    let (user, host, entry) = (rng.pick(&users), rng.pick(&hosts), rng.pick(&hosts));
+    let (at_entry, at_leader) = (!rng.one_in(3), !rng.one_in(3));
+    let client = RelayedClient {
+        principal: user.to_owned(),
+        address: host.to_string(),
+        enforces_acls: at_entry,
+        ..Default::default()
+    };
+    let relayed = client
+        .host::<R>(&entry.to_string())
+        .is_ok_and(|host| allows(&client.principal, host, client.needs_acls(at_leader)));
+    match (relayed, allows(user, host, at_entry) && allows(user, host, at_leader)) {
+        (true, false) => Err("an ACL was bypassed"),
+        (false, true) => Err("an allowed request was denied"),
+        _ => Ok(()),
     }
 }

@@ -1,5 +1,6 @@
-//! The decisions of an entry gateway: the one that a client has reached through a shared address (rules Z7 to Z10).
+//! The decisions of an entry gateway: the one that a client has reached through a shared address (rules Z7 to Z11).
 
+use core::net::{AddrParseError, SocketAddr};
 use std::collections::VecDeque;
 use std::marker::PhantomData;
 
@@ -114,5 +115,33 @@ impl TransactionGate {
     /// For an open link. False: respond with a retriable error.
     pub fn admits<R: Rules>(&mut self) -> bool {
         std::mem::replace(&mut self.has_requested_retry, true) || !R::holds(Rule::RelayLinkFirst)
+    }
+}
+
+/// RELAY_OPEN: the client as the entry gateway has authenticated it (Z11).
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RelayedClient {
+    #[prost(string, tag = "1")]
+    pub principal: String,
+    #[prost(uint64, optional, tag = "2")]
+    pub generation: Option<u64>,
+    #[prost(string, tag = "3")]
+    pub address: String,
+    #[prost(string, tag = "4")]
+    pub listener: String,
+    /// The listener of the entry gateway does.
+    #[prost(bool, tag = "5")]
+    pub enforces_acls: bool,
+}
+
+impl RelayedClient {
+    /// The address that host ACLs apply to. `link` is the entry gateway's.
+    pub fn host<R: Rules>(&self, link: &str) -> Result<SocketAddr, AddrParseError> {
+        if R::holds(Rule::RelayKeepsClient) { &self.address } else { link }.parse()
+    }
+
+    /// The listeners of two gateways differ during a rolling restart. The stricter one applies.
+    pub fn needs_acls(&self, are_enforced_here: bool) -> bool {
+        self.enforces_acls || are_enforced_here
     }
 }

@@ -10,6 +10,7 @@ pub mod config;
 pub mod gateway;
 pub mod ids;
 pub mod read;
+mod registration;
 pub mod security;
 pub mod storage;
 pub mod telemetry;

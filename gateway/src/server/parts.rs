@@ -166,7 +166,16 @@ impl Parts {
             admission: admission.clone(),
         });
         let write = WritePath {
-            spool: Arc::new(Spool::new(&config, clock, cluster.clone(), storage.clone(), metrics.clone())),
+            spool: Arc::new(Spool::new(
+                &config,
+                clock,
+                cluster.view.clone(),
+                cluster.registration.clone(),
+                cluster.peers.network(),
+                storage.clone(),
+                metrics.clone(),
+            )),
+            delayed: Arc::default(),
             shards,
             asks,
             producer_ids: ProducerIds::default(),

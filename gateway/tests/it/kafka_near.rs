@@ -126,6 +126,9 @@ async fn a_follower_reports_the_range_only_while_it_has_a_leader() {
     for rack in ["", owner.as_str()] {
         assert_eq!(fetch(&mut near, 12, "range", 0, rack).await.error_code, code::NOT_LEADER_OR_FOLLOWER);
     }
+    let mut current = fetch::Request { rack_id: owner.clone(), ..fetch_of("range", &[(0, 0)], 100) };
+    current.topics[0].partitions[0].current_leader_epoch = far.offset("range", 0, -1).await.leader_epoch;
+    assert_eq!(near.fetch(12, current).await.responses[0].partitions[0].error_code, code::NONE, "it would not leave");
     // Its session lives on.
     world.gateways.remove(&owner).expect("it runs").cancel.cancel();
     within(async {

@@ -238,6 +238,13 @@ impl State {
         self.segments.range(span(partition)).map(|(_, segment)| segment)
     }
 
+    /// The bookies of the open segment, or else of the newest row. The next segment usually has the same.
+    pub fn newest_bookies(&self, partition: PartitionId) -> impl Iterator<Item = &BookieRecord> {
+        let open = self.partition(partition).and_then(|record| Some(&record.open.as_ref()?.members));
+        let members = open.or_else(|| Some(&self.chain(partition).next_back()?.members));
+        members.into_iter().flatten().filter_map(|member| Some(&**self.bookie(member.bookie)?))
+    }
+
     /// A closed segment.
     pub fn segment(&self, id: SegmentId) -> Option<&Arc<ClosedSegment>> {
         self.segments.get(&id)

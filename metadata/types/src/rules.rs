@@ -274,6 +274,8 @@ pub enum Rule {
     EntryNamesOldest,
     /// Z10: a transaction request is relayed only on a link that was open before the client sent it.
     RelayLinkFirst,
+    /// Z11: a relayed request is authorized for its client, not for the entry gateway.
+    RelayKeepsClient,
 }
 
 /// Which rules are in force.

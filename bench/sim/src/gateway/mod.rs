@@ -2,7 +2,9 @@
 //! clients. All of it is lost when the process dies.
 
 mod drive;
+pub mod followers;
 mod rewriting;
+pub mod staging;
 
 use std::collections::{BTreeMap, BTreeSet};
 

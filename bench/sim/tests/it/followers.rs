@@ -1,12 +1,12 @@
-//! Followers, staging and shared addresses: rules Z1 to Z10.
+//! Followers, staging and shared addresses: rules Z1 to Z11.
 
 use esker_sim::campaign::campaign;
 use esker_sim::plan::{Plan, WITH_FOLLOWERS};
-use esker_sim::relay::{produce, transact};
+use esker_sim::relay::{authorize, produce, transact};
 use esker_sim::run::run;
 use esker_sim::show::number;
 use esker_types::testing::{OneBroken, without};
-use esker_types::{AllRules, Rule};
+use esker_types::{AllRules, Rule, Rules};
 
 /// A broken rule, and the violation that shows it.
 const MUTANTS: &[(Rule, &str)] = &[
@@ -44,10 +44,14 @@ fn each_mutant_of_a_follower_or_of_staging_is_killed() {
     }
 }
 
+fn relay<R: Rules>(seed: u64) -> Result<(), &'static str> {
+    produce::<R>(seed).and(transact::<R>(seed)).and(authorize::<R>(seed))
+}
+
 #[test]
-fn an_entry_gateway_keeps_batches_and_transactions_in_order() {
+fn an_entry_gateway_keeps_order_and_acls() {
     for seed in 0..number("ESKER_SIM_SEEDS").unwrap_or(5_000) {
-        assert_eq!((produce::<AllRules>(seed), transact::<AllRules>(seed)), (Ok(()), Ok(())), "seed {seed}");
+        assert_eq!(relay::<AllRules>(seed), Ok(()), "seed {seed}");
     }
 }
 
@@ -58,9 +62,9 @@ fn each_mutant_of_an_entry_gateway_is_killed() {
         (Rule::ForwardResendsSafely, "duplicated"),
         (Rule::EntryNamesOldest, "skipped"),
         (Rule::RelayLinkFirst, "a late request ended a transaction"),
+        (Rule::RelayKeepsClient, "an ACL was bypassed"),
     ] {
-        let kills =
-            |seed| without(rule, || produce::<OneBroken>(seed).and(transact::<OneBroken>(seed))) == Err(expected);
+        let kills = |seed| without(rule, || relay::<OneBroken>(seed)) == Err(expected);
         assert!((0..1_000).any(kills), "{rule:?} survived");
     }
 }

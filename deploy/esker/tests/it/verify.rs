@@ -4,6 +4,7 @@ use std::fs;
 use std::process::{Output, Stdio};
 
 use esker_bench::cluster::{Cluster, Signal, Spec, ports};
+use esker_bench::wait::until;
 use serde_json::Value;
 
 use crate::support::{ESKER, Standalone, client, ok, with_few_zeros};
@@ -97,6 +98,7 @@ async fn checks_every_gateway_listener_zone_and_the_bucket() {
     assert_eq!(run.status.code(), Some(1));
 
     cluster.signal("bookie-3", Signal::Kill).await.expect("killed");
+    until("its session has ended", || text(&esker(&["bookie", "list", "--json"])).contains(r#""state":"gone""#));
     let run = esker(&["cluster", "verify", "--json", "--skip-bucket", "--skip-listener", "outside"]);
     assert!(checks(&run, "failed").contains(&"nodes cluster".to_owned()), "{}", text(&run));
     let topics = text(&esker(&["topic", "list"]));

@@ -22,7 +22,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 TOPICS: dict[str, tuple[int, dict[str, str]]] = {
-    "orders": (3, {"segment.bytes": "8192", "max.message.bytes": "2000000"}),
+    "orders": (3, {"segment.bytes": "8192", "max.message.bytes": "2000000", "esker.read.gateways": "2"}),
     "events": (2, {"message.timestamp.type": "LogAppendTime", "retention.ms": "864000000000", "segment.bytes": "2048"}),
     # Many small batches, for which bookies sort their journal file.
     "keyed": (4, {"esker.offload": "false"}),
@@ -32,7 +32,7 @@ TOPICS: dict[str, tuple[int, dict[str, str]]] = {
     # Compacted but for its end, where no key comes twice.
     "balances": (1, {"cleanup.policy": "compact", "segment.bytes": "4096", "min.cleanable.dirty.ratio": "0.01"}),
     # Written in transactions, of which every third was taken back.
-    "accounts": (2, {"segment.bytes": "2048"}),
+    "accounts": (2, {"segment.bytes": "2048", "esker.replication.path": "bucket"}),
     # The same as balances, on bookies alone.
     "shelf": (1, {"cleanup.policy": "compact", "segment.bytes": "4096", "min.cleanable.dirty.ratio": "0.01", "esker.offload": "false"}),
     # Compacted to the end, the newest closed segment included: in the bucket, and on bookies alone.

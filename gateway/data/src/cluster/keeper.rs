@@ -19,17 +19,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+pub use crate::registration::Registration;
 use crate::storage::partition::BatchRules;
 use crate::telemetry::metrics::Metrics;
 use crate::write::shard::{Control, PartitionNews, Shards};
-
-/// Who we are in metadata.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Registration {
-    pub gateway: GatewayId,
-    /// None: the session has ended and there is no new one yet.
-    pub session: Option<SessionId>,
-}
 
 /// The gateway could not register.
 #[derive(Debug, thiserror::Error)]

@@ -184,6 +184,13 @@ pub struct AppendConfig {
     /// How long a new leader waits for an unresponsive bookie of the open segment if the other bookies have restarted.
     /// The partition is unavailable meanwhile. A longer wait protects better against a rolled-back disk.
     pub recovery_wait: Interval,
+    /// With `esker.replication.path=bucket`, how long batches are collected for one object. A shorter time lowers the
+    /// latency of acks, and costs more requests.
+    pub spool_wait: Interval,
+    /// If the collected batches are smaller, they are replicated directly: the bucket's requests would cost more.
+    pub spool_object_min: ByteCount,
+    /// A smaller batch is always replicated directly.
+    pub spool_batch_min: ByteCount,
     /// Maximum batches in flight per native produce stream.
     pub stream_pipeline: u32,
     /// Maximum number of batches that are recompressed concurrently for a topic's `compression.type`. Each uses one
@@ -288,6 +295,9 @@ impl Default for AppendConfig {
             bookie_connections: 1,
             timeout: Interval::secs(30),
             recovery_wait: Interval(esker_bookie_core::recovery::RecoveryLimits::default().member_wait),
+            spool_wait: Interval(std::time::Duration::from_millis(250)),
+            spool_object_min: ByteCount(128 << 10),
+            spool_batch_min: ByteCount(1 << 10),
             stream_pipeline: 1024,
             recompressions: 4,
             rate_max: ByteCount(0),
@@ -361,6 +371,8 @@ impl Config {
         within("shards", self.shards.into(), 0, 1024)?;
         within("append.partition-inflight", self.append.partition_inflight.0, BATCH_BYTES_MAX, 1 << 30)?;
         within("append.total-inflight", self.append.total_inflight.0, self.append.partition_inflight.0, 1 << 34)?;
+        within("append.spool-wait (in ms)", self.append.spool_wait.0.as_millis() as u64, 1, 1_000)?;
+        within("append.spool-object-min", self.append.spool_object_min.0, 0, 8 << 20)?;
         if self.memory_limit.0 != 0 {
             within("memory-limit", self.memory_limit.0, 128 << 20, 1 << 50)?;
         }

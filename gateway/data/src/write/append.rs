@@ -1,6 +1,7 @@
 //! The way of a batch from a door to its shard, the same for both doors.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use esker_gateway_core::queue::timer;
@@ -77,7 +78,12 @@ pub async fn submit(path: &WritePath, handle: &Arc<Handle>, batch: Bytes, terms:
     let outcome = outcome.ok_or_else(|| ErrorInfo::new(ErrorCode::ShuttingDown, "the gateway is stopping"))?;
     path.metrics.appends.inc();
     path.metrics.stages.admitted(path.clock.now().since(arrived));
-    Ok(Submitted { outcome, append_time_ms, amount, is_delayed: rules.through_bucket && !handle.delayed.is_empty() })
+    Ok(Submitted {
+        outcome,
+        append_time_ms,
+        amount,
+        is_delayed: rules.through_bucket && handle.is_delayed.load(Ordering::Relaxed),
+    })
 }
 
 /// Returns the batch as the topic stores it, and whether it gets the append time. Validating the result again changes nothing.
@@ -158,7 +164,7 @@ pub async fn hand_on(
     handle.passed.taken(batch.bytes().len());
     let sent = path.clock.now();
     let append = Append { handle: handle.clone(), batch, oldest, transaction, reply, room, sent, staged };
-    let Some(append) = handle.delayed.push(&path.shards, append, staging) else { return Some(outcome) };
+    let Some(append) = path.delayed.push(&path.shards, append, staging) else { return Some(outcome) };
     path.shards.append(append).await.then_some(outcome)
 }
 

@@ -22,6 +22,7 @@ use crate::telemetry::metrics::Metrics;
 pub struct WritePath {
     pub shards: Shards,
     pub spool: Arc<spool::Spool>,
+    pub delayed: Arc<delayed::Delayed>,
     pub asks: Asks,
     pub producer_ids: ProducerIds,
     pub admission: Arc<Admission>,

@@ -61,7 +61,7 @@ fn pure_code_asks_for_no_time_randomness_or_hash_order() {
 }
 
 /// The code above the metadata crates that may read a partition's rows, and why the rows are enough there.
-const ROW_READERS: [(&str, &str); 17] = [
+const ROW_READERS: [(&str, &str); 16] = [
     ("cache/core/src/clean/", "compaction is given the manifest with them"),
     ("cache/core/src/erase.rs", "erasure is given the manifest with them"),
     ("cache/core/src/point/trim.rs", "only a row can lack an object"),
@@ -84,7 +84,6 @@ const ROW_READERS: [(&str, &str); 17] = [
     ("gateway/data/src/read/check.rs", "it verifies the objects of rows in addition to the manifest"),
     ("gateway/services/src/monitoring/holds.rs", "it looks for segments that only bookies have"),
     ("gateway/data/src/storage/bucket/search.rs", "it looks for objects that neither the rows nor the manifest list"),
-    ("gateway/data/src/telemetry/usage/zones.rs", "it needs the bookies of the newest segment"),
 ];
 
 /// The rows are only the newest closed segments. A lookup in them passes every test whose history is not folded yet.
@@ -126,6 +125,7 @@ const DELETERS: [(&str, &[&str]); 12] = [
     (
         "store.delete(",
         &[
+            "gateway/data/src/write/spool/flush.rs",
             "gateway/services/src/coordinators/backups.rs",
             "gateway/services/src/queues/backup.rs",
             "gateway/services/src/tiering/offload/delete.rs",

@@ -239,7 +239,10 @@ async fn gather(
             fetcher.replays.schedule(bytes_max);
             session.gateway().telemetry.metrics.read_bytes.inc_by(budget.taken as u64);
             count(session, (client, &request.rack_id), &asked, &taken);
-            return (respond(session, topics, asked, taken, committed), room.filter(|_| budget.taken > 0));
+            return (
+                respond(session, topics, asked, taken, (&request.rack_id, committed)),
+                room.filter(|_| budget.taken > 0),
+            );
         }
         // Records that were dropped during the wait for their memory are being loaded again.
         drop((taken, room, excess.reserved.take_if(|_| !awaits_load)));
@@ -295,7 +298,7 @@ fn resolve(
         for request in requested.partitions {
             let mut partition = None;
             let state = match &named {
-                Ok(name) => follow(session, rack, name, request.partition, &mut partition),
+                Ok(name) => follow(session, rack, name, &request, &mut partition),
                 Err(error) => Err(error.clone()),
             };
             asked.push(Asked { topic: topics.len(), request, state, partition });
@@ -334,16 +337,16 @@ fn follow(
     session: &Session,
     rack: Option<&str>,
     topic: &str,
-    index: i32,
+    request: &fetch::RequestPartition,
     partition: &mut Option<PartitionId>,
 ) -> Result<Following, ErrorInfo> {
     session.demand(Operation::Read, Resource::Topic(topic))?;
-    let record = partitions::record(session, topic, index)?;
+    let record = partitions::record(session, topic, request.partition)?;
     *partition = Some(record.id);
     // Consumers ask again by themselves: nothing is waited for.
     let handle = session.gateway().storage.handles.get(record.id).filter(|handle| handle.news().is_ready());
     let source = match handle {
-        None => near::follower(session, rack, &record).map(ReadSource::Follower),
+        None => near::follower(session, rack, &record, request.current_leader_epoch).map(ReadSource::Follower),
         Some(handle) => Some(ReadSource::Leader(handle)),
     };
     let source = source.ok_or_else(|| session.gateway().cluster.not_owner(record.id, ErrorCode::NotOwner))?;
@@ -517,7 +520,7 @@ fn respond(
     topics: Vec<(String, Uuid)>,
     asked: Vec<Asked>,
     taken: Vec<Taken>,
-    committed: bool,
+    (rack, committed): (&str, bool),
 ) -> fetch::Response {
     let mut responses: Vec<fetch::Topic> =
         topics.into_iter().map(|(topic, topic_id)| fetch::Topic { topic, topic_id, partitions: Vec::new() }).collect();
@@ -526,10 +529,12 @@ fn respond(
         let error_code = taken.error.as_ref().map_or(code::NONE, errors::read);
         let high_watermark = taken.news.map_or(-1, |news| news.high_watermark);
         let moved = matches!(error_code, code::NOT_LEADER_OR_FOLLOWER | code::FENCED_LEADER_EPOCH);
-        let current_leader = match asked.partition.filter(|_| moved) {
-            Some(partition) => leaders.entry(partition).or_insert_with(|| leader(session, partition)).clone(),
-            None => fetch::Leader::default(),
-        };
+        // A follower that has become the leader does not name itself: in librdkafka that races with the return to the old leader.
+        let current_leader =
+            match asked.partition.filter(|id| moved && (rack.is_empty() || !session.gateway().cluster.is_ours(*id))) {
+                Some(partition) => leaders.entry(partition).or_insert_with(|| leader(session, partition)).clone(),
+                None => fetch::Leader::default(),
+            };
         debug_assert_eq!(taken.len, taken.records.len());
         responses[asked.topic].partitions.push(fetch::Partition {
             partition_index: asked.request.partition,

@@ -55,13 +55,8 @@ pub fn readers<'a>(
         true => per_zone > 1 && broker.id != leader.id,
         false => broker.rack.is_some(),
     };
-    let has_replica = |broker: &Broker| {
-        let open = record.open.as_ref().map(|open| &open.members);
-        let members = open.or_else(|| Some(&state.chain(record.id).next_back()?.members)).into_iter().flatten();
-        members
-            .filter_map(|member| state.bookie(member.bookie))
-            .any(|bookie| Some(&bookie.zone) == broker.rack.as_ref())
-    };
+    let has_replica =
+        |broker: &Broker| state.newest_bookies(record.id).any(|bookie| Some(&bookie.zone) == broker.rack.as_ref());
     let mut candidates: Vec<&Broker> = brokers.iter().filter(|broker| broker.follows).filter(is_candidate).collect();
     // Rendezvous hashing: few partitions change their follower when a gateway comes or goes.
     candidates.sort_by_cached_key(|broker| (!has_replica(broker), Rng::stream(record.id.0, broker.id as u64).u64()));
@@ -113,11 +108,14 @@ pub fn redirect(session: &Session, stays: &mut Stays, rack: &str, handle: &Handl
 }
 
 /// Follows the partition if its leader or a load balancer could have sent the consumer here. Other consumers have outdated metadata.
-pub fn follower(session: &Session, rack: Option<&str>, record: &PartitionRecord) -> Option<Arc<Followed>> {
+pub fn follower(session: &Session, rack: Option<&str>, record: &PartitionRecord, epoch: i32) -> Option<Arc<Followed>> {
     let gateway = session.gateway();
     let is_spread = |state: &State| state.topic(record.topic).is_some_and(|topic| topic.settings.read_gateways() > 1);
-    let is_expected = rack
-        .is_some_and(|rack| (!rack.is_empty() && rack == gateway.config.zone) || gateway.cluster.view.read(is_spread));
+    // If its follower becomes the leader, librdkafka can end up at the old leader with current metadata, and never leaves after an error.
+    let is_current = i64::from(epoch) == i64::from(record.epoch.0);
+    let is_expected = rack.is_some_and(|rack| {
+        (!rack.is_empty() && (rack == gateway.config.zone || is_current)) || gateway.cluster.view.read(is_spread)
+    });
     (is_expected || session.relay.is_some()).then(|| follow(&gateway.read, record))?
 }
 

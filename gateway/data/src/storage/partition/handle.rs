@@ -16,7 +16,6 @@ use super::passed::Passed;
 use super::queue_link::QueueSlot;
 use super::rules::BatchRules;
 use crate::telemetry::usage::{Counters, Usage};
-use crate::write::delayed::Delayed;
 
 /// One partition at this gateway, from the moment it is assigned until it is let go. A partition that comes back
 /// gets a new handle: streams that hold an old one end.
@@ -26,7 +25,8 @@ pub struct Handle {
     /// Bytes that may still be appended before something is answered. Producers wait here, and so does their stream.
     pub room: Arc<Semaphore>,
     pub queue: QueueSlot,
-    pub delayed: Delayed,
+    /// Appends wait for the spool.
+    pub is_delayed: AtomicBool,
     rules: RwLock<BatchRules>,
     news: watch::Sender<News>,
     /// Of the partition's core, as of its last step.
@@ -81,7 +81,7 @@ impl Handle {
         Self {
             id,
             topic,
-            delayed: Delayed::default(),
+            is_delayed: AtomicBool::default(),
             queue: QueueSlot::default(),
             rules: RwLock::default(),
             room: Arc::new(Semaphore::new(room)),

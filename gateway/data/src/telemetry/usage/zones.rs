@@ -98,10 +98,8 @@ impl Zones {
 
     /// `bytes` went to each bookie of the partition's newest segment. Gives how many left this zone.
     pub(super) fn copied(&self, state: &State, partition: PartitionId, bytes: u64) -> u64 {
-        let open = state.partition(partition).and_then(|record| Some(&record.open.as_ref()?.members));
-        let members = open.or_else(|| Some(&state.chain(partition).next_back()?.members));
         let mut afar = 0;
-        for bookie in members.into_iter().flatten().filter_map(|member| state.bookie(member.bookie)) {
+        for bookie in state.newest_bookies(partition) {
             let mut bytes = bytes;
             if let Some(omitted) = self.omitted.lock().get_mut(&(partition, bookie.id)) {
                 (bytes, *omitted) = (bytes.saturating_sub(*omitted), omitted.saturating_sub(bytes));

@@ -46,14 +46,14 @@ impl Spool {
         };
         let parts: Vec<Bytes> = starts.iter().zip(&lengths).map(part).collect::<Option<_>>()?;
         let (address, role) = match bookie {
-            0 if self.cluster.session() == Some(SessionId(leader)) => {
+            0 if self.session() == Some(SessionId(leader)) => {
                 for (number, records) in numbers.into_iter().zip(parts) {
                     self.stage.lock().insert(self.clock.now(), StageId { session, number }, &records);
                 }
                 return Some(());
             }
-            0 => (internal_address(&self.cluster.view, SessionId(leader))?, Role::Gateway),
-            id => (self.cluster.view.address(BookieId(id))?, Role::Bookie),
+            0 => (internal_address(&self.view, SessionId(leader))?, Role::Gateway),
+            id => (self.view.address(BookieId(id))?, Role::Bookie),
         };
         self.peers
             .call(&address, role, opcode::STAGE, &StageRequest { session, numbers, lengths }, parts, STAGE_MAX)

@@ -16,10 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{Item, Node, PREFIX, Spool};
 
-const BUFFER_AGE_MAX: Duration = Duration::from_millis(250);
 const BUFFER_BYTES_MAX: usize = 8 << 20;
-/// The requests for a smaller object cost more than its crossings.
-const OBJECT_BYTES_MIN: usize = 128 << 10;
 /// For the PUT, the GETs and the staging together.
 pub(super) const FLUSH_MAX: Duration = Duration::from_secs(1);
 /// Batches are released in bursts of this size, so that other topics do not queue behind a whole buffer.
@@ -50,7 +47,7 @@ impl Spool {
 
     /// For the buffer that begins with item `first`, unless it fills up before.
     async fn flush_when_due(self: Arc<Self>, first: u64) {
-        sleep(BUFFER_AGE_MAX).await;
+        sleep(self.config.spool_wait.0).await;
         let items = match &mut *self.buffer.lock() {
             buffer if buffer.items.first().is_some_and(|item| item.staged.id.number == first) => {
                 std::mem::take(buffer).items
@@ -69,10 +66,15 @@ impl Spool {
         };
         let mut plans = plan(&items);
         let local = plans.remove(self.zone.as_str()).unwrap_or_default();
-        let remote = plans.into_iter().filter(|_| object.len() >= OBJECT_BYTES_MIN);
+        let remote = plans.into_iter().filter(|_| object.len() >= self.config.spool_object_min.as_usize());
         let remote: Vec<_> =
             remote.filter_map(|(zone, plan)| Some((self.gateway_in(zone, id.number)?, plan))).collect();
-        let key = format!("{PREFIX}{}/{}/{}", self.cluster.incarnation(), id.session, id.number);
+        let key = format!(
+            "{PREFIX}{}/{}/{}",
+            self.view.read(|state| state.cluster().map_or(0, |cluster| cluster.incarnation)),
+            id.session,
+            id.number
+        );
         let (here, there) = tokio::join!(
             self.deliver(id.session, &object, deliveries(&local)),
             self.through_bucket(&key, id.session, &object, &remote),
@@ -114,7 +116,7 @@ impl Spool {
                 session,
                 deliveries: deliveries(plan),
             };
-            let asked = self.cluster.peers.ask(
+            let asked = self.gateways.ask(
                 address,
                 Role::Gateway,
                 opcode::gateway::UNSPOOL,
@@ -144,7 +146,7 @@ impl Spool {
     }
 
     fn gateway_in(&self, zone: &str, seed: u64) -> Option<Address> {
-        self.cluster.view.read(|state| {
+        self.view.read(|state| {
             let live = state
                 .gateways()
                 .filter(|gateway| gateway.zone == zone && gateway.session.is_some() && !gateway.draining);

@@ -15,34 +15,36 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use esker_bookie_core::wire::{Stage, StageId};
 use esker_gateway_core::spool::{Breaker, Staged, records_of};
+use esker_metadata_client::View;
 use esker_metadata_core::State;
-use esker_net::Pool;
+use esker_net::{Network, Pool};
 use esker_types::{BookieId, PartitionId, SessionId};
 use esker_wire::batch::Batch;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use crate::clock::Clock;
-use crate::cluster::Cluster;
-use crate::config::Config;
+use crate::config::{AppendConfig, Config};
+use crate::registration::Registration;
 use crate::storage::Storage;
 use crate::telemetry::metrics::Metrics;
 
 /// The prefix of spool objects in the bucket.
 pub const PREFIX: &str = "spool/";
-/// A smaller batch saves less than its id and its request cost.
-const BATCH_BYTES_MIN: usize = 1 << 10;
 
 /// Ends when the batch can be appended. An error means that nothing is staged.
 pub type Staging = oneshot::Receiver<Staged>;
 
 pub struct Spool {
     zone: String,
+    config: AppendConfig,
     clock: Clock,
-    cluster: Arc<Cluster>,
+    view: View,
+    registration: watch::Receiver<Registration>,
+    gateways: Pool,
     storage: Arc<Storage>,
     metrics: Metrics,
-    /// Its own connections, because its requests are large.
+    /// For STAGE requests, which are large.
     peers: Pool,
     numbers: AtomicU64,
     buffer: Mutex<flush::Buffer>,
@@ -71,14 +73,25 @@ struct Item {
 }
 
 impl Spool {
-    pub fn new(config: &Config, clock: Clock, cluster: Arc<Cluster>, storage: Arc<Storage>, metrics: Metrics) -> Self {
+    pub fn new(
+        config: &Config,
+        clock: Clock,
+        view: View,
+        registration: watch::Receiver<Registration>,
+        network: &Network,
+        storage: Arc<Storage>,
+        metrics: Metrics,
+    ) -> Self {
         // Waiting batches also count in `append.total-inflight`, and must leave some of it to other topics.
         let memory_max = config.append.total_inflight.as_usize() / 2;
         Self {
             zone: config.zone.clone(),
+            config: config.append.clone(),
             clock,
-            peers: Pool::new(cluster.peers.network().clone()),
-            cluster,
+            peers: Pool::new(network.clone()),
+            gateways: Pool::new(network.clone()),
+            view,
+            registration,
             storage,
             metrics,
             numbers: AtomicU64::new(1),
@@ -93,16 +106,16 @@ impl Spool {
 
     /// Starts to stage a batch in this zone and, with `through_bucket`, in the others. None: that would save nothing.
     pub fn begin(self: &Arc<Self>, partition: PartitionId, batch: &Batch, through_bucket: bool) -> Option<Staging> {
-        if self.zone.is_empty() || batch.bytes().len() < BATCH_BYTES_MIN {
+        if self.zone.is_empty() || batch.bytes().len() < self.config.spool_batch_min.as_usize() {
             return None;
         }
-        let mut nodes = self.cluster.view.read(|state| self.nodes(state, partition))?;
+        let mut nodes = self.view.read(|state| self.nodes(state, partition))?;
         let uses_bucket = through_bucket && nodes.iter().any(|(zone, _)| *zone != self.zone) && self.is_bucket_usable();
         nodes.retain(|(zone, _)| uses_bucket || *zone == self.zone);
         if nodes.is_empty() {
             return None;
         }
-        let id = StageId { session: self.cluster.session()?.0, number: self.numbers.fetch_add(1, Ordering::Relaxed) };
+        let id = StageId { session: self.session()?.0, number: self.numbers.fetch_add(1, Ordering::Relaxed) };
         let (records, (reply, staging)) = (records_of(batch), oneshot::channel());
         let _memory = self.memory.clone().try_acquire_many_owned(u32::try_from(records.len()).ok()?).ok()?;
         let item = Item { records, nodes, staged: Staged { id, ..Staged::default() }, reply, _memory };
@@ -118,18 +131,15 @@ impl Spool {
         let record = state.partition(partition)?;
         let owner = record.owner.as_ref()?;
         let leader_zone = Some(&state.gateway(owner.gateway)?.zone).filter(|zone| !zone.is_empty())?;
-        // The next segment usually has the members of the last.
-        let members = record
-            .open
-            .as_ref()
-            .map(|open| &open.members)
-            .or_else(|| Some(&state.chain(partition).next_back()?.members));
-        let bookies = members.into_iter().flatten().filter_map(|member| state.bookie(member.bookie));
-        let remote = bookies.filter(|bookie| {
+        let remote = state.newest_bookies(partition).filter(|bookie| {
             !bookie.zone.is_empty() && bookie.zone != *leader_zone && !self.storage.bookies.is_down(bookie.id)
         });
         let leader = (*leader_zone != self.zone).then(|| (leader_zone.clone(), Node::Leader(owner.session)));
         Some(remote.map(|bookie| (bookie.zone.clone(), Node::Bookie(bookie.id))).chain(leader).collect())
+    }
+
+    fn session(&self) -> Option<SessionId> {
+        self.registration.borrow().session
     }
 
     fn is_bucket_usable(&self) -> bool {

@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use esker_gateway_core::relay::TransactionGate;
+use esker_gateway_core::relay::{RelayedClient, TransactionGate};
 use esker_gateway_data::config::Rights;
 use esker_gateway_data::security::auth::Principal;
 use esker_gateway_data::write::shard::transfers::internal_address;
@@ -35,7 +35,7 @@ const RETRY: Duration = Duration::from_millis(250);
 /// One client connection at its entry gateway.
 pub struct Relay {
     door: Arc<KafkaDoor>,
-    client: wire::Open,
+    client: RelayedClient,
     links: Mutex<HashMap<SessionId, Arc<tokio::sync::Mutex<Slot>>>>,
     queues: Mutex<forward::Queues>,
     /// For the partitions that this gateway leads.
@@ -56,7 +56,7 @@ struct Link {
 
 impl Relay {
     pub fn new(door: Arc<KafkaDoor>, principal: &Principal) -> Arc<Self> {
-        let client = wire::Open {
+        let client = RelayedClient {
             principal: principal.name.to_string(),
             generation: principal.generation,
             address: principal.from.to_string(),

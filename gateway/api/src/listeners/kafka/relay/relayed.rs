@@ -3,16 +3,16 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use esker_gateway_core::relay::RelayedClient;
 use esker_gateway_data::config::Rights;
 use esker_gateway_data::security::auth::Principal;
 use esker_kafka::{DecodeLimits, Reader, Request, RequestHeader};
 use esker_net::ConnectionCtx;
 use esker_types::error::ErrorInfo;
-use esker_types::{ErrorCode, Frame, opcode};
+use esker_types::{AllRules, ErrorCode, Frame, opcode};
 use parking_lot::Mutex;
 
 use super::intake::Intake;
-use super::wire::Open;
 use crate::listeners::kafka::apis;
 use crate::listeners::kafka::connection::charged;
 use crate::listeners::kafka::downgrade::downgrade;
@@ -45,7 +45,7 @@ impl Relayed {
     /// None: the response follows later.
     pub async fn handle(&self, ctx: &ConnectionCtx, frame: &Frame) -> Result<Option<Frame>, ErrorInfo> {
         if frame.opcode == opcode::gateway::RELAY_OPEN {
-            let client = self.open(frame.decode_control().map_err(invalid)?)?;
+            let client = self.open(ctx, frame.decode_control().map_err(invalid)?)?;
             self.clients.lock().insert(ctx.id, Arc::new(client));
             return Ok(Some(frame.answer(&())));
         }
@@ -65,11 +65,12 @@ impl Relayed {
         self.clients.lock().remove(&ctx.id);
     }
 
-    fn open(&self, open: Open) -> Result<Client, ErrorInfo> {
+    fn open(&self, ctx: &ConnectionCtx, open: RelayedClient) -> Result<Client, ErrorInfo> {
         let door = self.listeners.iter().find(|door| door.listener.name == open.listener);
         let door = door.ok_or_else(|| invalid(format!("this gateway has no listener {:?}", open.listener)))?;
-        let rights = if open.enforces_acls { Rights::Rules } else { door.listener.config.asks() };
-        let mut principal = Principal::anonymous(open.address.parse().map_err(invalid)?, rights);
+        let own = door.listener.config.asks();
+        let rights = if open.needs_acls(own == Rights::Rules) { Rights::Rules } else { own };
+        let mut principal = Principal::anonymous(open.host::<AllRules>(&ctx.peer.address).map_err(invalid)?, rights);
         (principal.name, principal.generation) = (open.principal.into(), open.generation);
         let _counted = door
             .admit(principal.from)

@@ -2,22 +2,6 @@
 
 use esker_gateway_core::spool::Staged;
 
-/// RELAY_OPEN: the client as the entry gateway has authenticated it (Z11).
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Open {
-    #[prost(string, tag = "1")]
-    pub principal: String,
-    #[prost(uint64, optional, tag = "2")]
-    pub generation: Option<u64>,
-    #[prost(string, tag = "3")]
-    pub address: String,
-    #[prost(string, tag = "4")]
-    pub listener: String,
-    /// The listener of the entry gateway does. The stricter of both gateways applies.
-    #[prost(bool, tag = "5")]
-    pub enforces_acls: bool,
-}
-
 /// APPEND. The payload is a batch that the entry gateway has authorized and validated.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Append {
