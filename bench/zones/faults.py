@@ -112,6 +112,11 @@ def run(site: Region, options: argparse.Namespace) -> None:
         wait_for("producers are stalled", lambda: [each.topic for each in writers[:-1] if not each.acks or each.acks[-1].sent < since],
                  lambda stalled: not stalled)
 
+    def wait_for_reads(records: Sequence[audit.Record]) -> None:
+        last = {(record.topic, record.partition): record for record in records}.values()
+        wait_for("consumers are stalled", lambda: [f"{name}: {each}" for name in readers for each in readers[name].lacks(last)][:5],
+                 lambda late: not late)
+
     used = ("spooled_bytes", "staged_bytes", "kafka_near_bytes")
     wait_for("a feature is not used", lambda: {name: site.counter(name) for name in used}, lambda found: all(found.values()))
     kinds = faults(site, rng, topics)
@@ -123,6 +128,7 @@ def run(site: Region, options: argparse.Namespace) -> None:
             kinds[name]()
             wait_for_writes()
             time.sleep(2)
+            wait_for_reads([ack for writer in writers for ack in list(writer.acks)])
 
     inject([name for name in names if name in KEEP_LEADERS])
     leaders_change.set()
@@ -132,9 +138,7 @@ def run(site: Region, options: argparse.Namespace) -> None:
     for task in writing:
         task.result(PATIENCE)
     stored = read(direct, partitions)
-    last = {(record.topic, record.partition): record for record in stored}.values()
-    wait_for("consumers are stalled", lambda: [f"{name}: {each}" for name, reader in readers.items() for each in reader.lacks(last)][:5],
-             lambda late: not late)
+    wait_for_reads(stored)
     finished.set()
     readers["replay"] = Reader({}, partitions)
     readers["replay"].records = read(shared, partitions)

@@ -54,7 +54,8 @@ def latency(site: Region) -> str:
     producer.flush()
     if site.counter("kafka_near_bytes") < 1000 * 1000:
         raise Failure("the follower did not serve the records", "see esker_gateway_kafka_near_bytes_total")
-    return "median from produce to consume: {:.1f} ms at the leader, {:.1f} ms at a follower".format(*map(statistics.median, samples.values()))
+    leader, follower = map(statistics.median, samples.values())
+    return f"median from produce to consume: {leader:.1f} ms at the leader, {follower:.1f} ms at a follower"
 
 
 def spread(site: Region) -> str:

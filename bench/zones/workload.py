@@ -82,7 +82,7 @@ class Reader:
     def lacks(self, records: Iterable[Record]) -> list[str]:
         positions = {(record.topic, record.partition): record.offset for record in list(self.records)}
         return [f"{each}, after offset {positions.get((each.topic, each.partition))} and the errors {self.errors[-2:]}"
-                for each in records if (each.topic, each.value) not in self.arrivals]
+                for each in records if positions.get((each.topic, each.partition), -1) < each.offset]
 
     def run(self, stopping: threading.Event) -> None:
         with closing(Consumer({**self.config, "enable.auto.commit": False, "auto.offset.reset": "error"})) as consumer:
