@@ -8,6 +8,7 @@ Each zone has a keyed producer, and a consumer group with `client.rack` that mus
   total              the sum of these
   billed             the total according to `esker cluster bill`
   bookie_reads       bytes that bookies read from their journals while the clients run
+  later_reads        the part of these after the first quarter, when all followers have started
   replay             all packets while one more group reads the closed segments
 The kernel counts a train of TCP segments as one packet, so headers are undercounted by up to 4%."""
 
@@ -16,6 +17,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 from client import RECORD_BYTES, TOPIC
@@ -42,6 +44,10 @@ def billed(site: Region) -> float:
     return float(sum(row["cross_zone_bytes"] * row["measured_seconds"] for row in rows) / MONTH_SECONDS)
 
 
+def journal_reads(site: Region) -> float:
+    return sum(bookie.metric("esker_bookie_read_bytes_total") for bookie in site.cluster.bookies)
+
+
 def measure(site: Region, options: argparse.Namespace) -> dict[str, float]:
     network, records = site.network, int(options.rate * 1e6 * options.seconds / RECORD_BYTES / len(ZONES))
 
@@ -64,13 +70,16 @@ def measure(site: Region, options: argparse.Namespace) -> dict[str, float]:
     for client in producers:
         assert client.stdin
         client.stdin.close()
+    time.sleep(options.seconds / 4)
+    first_reads = journal_reads(site)
     sent, received = sum(map(checksum, producers)), list(map(checksum, consumers))
-    live, bookie_reads = network.crossed(), sum(bookie.metric("esker_bookie_read_bytes_total") for bookie in site.cluster.bookies)
+    live, bookie_reads = network.crossed(), journal_reads(site)
     site.cluster.require("cluster", "flush")
     flushed = network.crossed()
     crossed: dict[str, float] = {"produce": live["produce"], "replication": live["replicas"], "consume": live["consume"],
                                  "offload": flushed["replicas"], "other": live["other"] + flushed["other"]}
-    crossed |= {"total": sum(crossed.values()), "billed": billed(site), "bookie_reads": bookie_reads}
+    crossed |= {"total": sum(crossed.values()), "billed": billed(site)}
+    crossed |= {"bookie_reads": bookie_reads, "later_reads": bookie_reads - first_reads}
     read_line(replay := start("consume", 1, "replay"))
     if {*received, checksum(replay)} != {sent}:
         raise Failure("a group received other records than were sent", f"checksums {received} and {sent}")
