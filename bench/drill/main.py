@@ -12,6 +12,7 @@ import ca_rotation
 import queues
 import quorum
 import read_only
+import restarts
 import restore
 import undelete
 import upgrade
@@ -24,6 +25,7 @@ DRILLS = {
     "quorum": quorum.run,
     "read-only": read_only.run,
     "restore": restore.run,
+    "restarts": restarts.run,
     "undelete": undelete.run,
     "ca-rotation": ca_rotation.run,
     "queues": queues.run,
