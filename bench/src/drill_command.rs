@@ -10,7 +10,7 @@ use esker_bench::cluster::find_esker;
 
 #[derive(Args)]
 pub struct DrillArgs {
-    #[arg(value_parser = ["zones", "quorum", "read-only", "restore", "undelete", "ca-rotation", "chart-upgrade", "queues", "upgrade"])]
+    #[arg(value_parser = ["zones", "quorum", "read-only", "restore", "restarts", "undelete", "ca-rotation", "chart-upgrade", "queues", "upgrade"])]
     name: String,
     /// The esker binary [default: the one beside esker-bench]
     #[arg(long)]

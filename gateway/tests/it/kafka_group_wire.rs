@@ -73,8 +73,7 @@ pub async fn joined(kafka: &mut Kafka, version: i16, group: &str) -> (String, i3
                 member_id = answer.member_id;
             }
             // The owner is named before it has taken the partition up.
-            code::COORDINATOR_LOAD_IN_PROGRESS if version >= 2 => tokio::task::yield_now().await,
-            code::COORDINATOR_NOT_AVAILABLE if version < 2 => tokio::task::yield_now().await,
+            code::COORDINATOR_LOAD_IN_PROGRESS => tokio::task::yield_now().await,
             code::NOT_COORDINATOR => tokio::task::yield_now().await,
             other => panic!("error {other}"),
         }

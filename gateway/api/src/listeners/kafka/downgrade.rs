@@ -23,7 +23,6 @@ fn replacements(api: Api) -> &'static [(Replacement, i16)] {
         Api::Fetch => &[(STORAGE, 6), ((code::OFFSET_NOT_AVAILABLE, code::NOT_LEADER_OR_FOLLOWER), 11), (NO_TOPIC, 13)],
         Api::ListOffsets => &[(STORAGE, 3), (NO_OFFSET, 5), (NO_TOPIC, NEVER)],
         Api::OffsetCommit => &[(NO_GROUP, 9), (STALE, 9)],
-        Api::JoinGroup => &[(LOADING, 2)],
         Api::SyncGroup | Api::Heartbeat => &[(LOADING, NEVER)],
         Api::CreateTopics => &[(THROTTLED, 6)],
         Api::DeleteTopics => &[(THROTTLED, 5), (NO_TOPIC, 6)],
@@ -31,7 +30,7 @@ fn replacements(api: Api) -> &'static [(Replacement, i16)] {
         Api::InitProducerId => &[(FENCED, 4), (ABORTABLE, 5)],
         Api::AddPartitionsToTxn => &[(FENCED, 2), (ABORTABLE, 5)],
         Api::AddOffsetsToTxn | Api::EndTxn => &[(FENCED, 2), (ABORTABLE, 4)],
-        Api::TxnOffsetCommit => &[(ABORTABLE, 4), (NO_GROUP, 6), (STALE, 6), (FENCED, NEVER)],
+        Api::TxnOffsetCommit => &[(LOADING, 2), (ABORTABLE, 4), (NO_GROUP, 6), (STALE, 6), (FENCED, NEVER)],
         _ => &[],
     }
 }
@@ -65,7 +64,6 @@ fn each_code(response: &mut Response, visit: impl Fn(&mut i16)) {
         Response::CreateTopics(r) => r.topics.iter_mut().for_each(|topic| visit(&mut topic.error_code)),
         Response::DeleteTopics(r) => r.responses.iter_mut().for_each(|topic| visit(&mut topic.error_code)),
         Response::CreatePartitions(r) => r.results.iter_mut().for_each(|topic| visit(&mut topic.error_code)),
-        Response::JoinGroup(r) => visit(&mut r.error_code),
         Response::SyncGroup(r) => visit(&mut r.error_code),
         Response::Heartbeat(r) => visit(&mut r.error_code),
         Response::InitProducerId(r) => visit(&mut r.error_code),
@@ -77,7 +75,7 @@ fn each_code(response: &mut Response, visit: impl Fn(&mut i16)) {
 
 #[cfg(test)]
 mod tests {
-    use esker_kafka::{end_txn, fetch, txn_offset_commit};
+    use esker_kafka::{end_txn, fetch, join_group, txn_offset_commit};
 
     use super::*;
 
@@ -93,6 +91,10 @@ mod tests {
         Response::Fetch(fetch::Response { responses, ..Default::default() })
     }
 
+    fn joined(error_code: i16) -> Response {
+        Response::JoinGroup(join_group::Response { error_code, ..Default::default() })
+    }
+
     fn ended(error_code: i16) -> Response {
         Response::EndTxn(end_txn::Response { error_code, ..Default::default() })
     }
@@ -100,6 +102,9 @@ mod tests {
     #[test]
     fn a_code_is_replaced_below_the_version_that_defines_it() {
         for (mut response, version, expected) in [
+            // sarama retries this code, and fails on COORDINATOR_NOT_AVAILABLE.
+            (joined(code::COORDINATOR_LOAD_IN_PROGRESS), 1, joined(code::COORDINATOR_LOAD_IN_PROGRESS)),
+            (commit(code::COORDINATOR_LOAD_IN_PROGRESS), 1, commit(code::COORDINATOR_NOT_AVAILABLE)),
             (commit(code::STALE_MEMBER_EPOCH), 5, commit(code::ILLEGAL_GENERATION)),
             (commit(code::PRODUCER_FENCED), 5, commit(code::INVALID_PRODUCER_EPOCH)),
             (commit(code::UNKNOWN_MEMBER_ID), 5, commit(code::UNKNOWN_MEMBER_ID)),
