@@ -21,6 +21,9 @@ const BUFFER_BYTES_MAX: usize = 8 << 20;
 pub(super) const FLUSH_MAX: Duration = Duration::from_secs(1);
 /// Batches are released in bursts of this size, so that other topics do not queue behind a whole buffer.
 const BURST_BYTES: usize = 256 << 10;
+/// Many small batches are spread over this many bursts, which takes about 50 ms.
+const BURSTS: usize = 25;
+const BURST_BATCHES_MIN: usize = 8;
 const DELETE_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
@@ -180,13 +183,13 @@ fn deliveries(plan: &Plan) -> Vec<Delivery> {
 }
 
 async fn release(items: Vec<Item>) {
-    let mut burst = 0;
+    let (mut bytes, mut batches, batches_max) = (0, 0, (items.len() / BURSTS).max(BURST_BATCHES_MIN));
     for item in items {
-        if burst >= BURST_BYTES {
+        if bytes >= BURST_BYTES || batches == batches_max {
             sleep(Duration::from_millis(1)).await;
-            burst = 0;
+            (bytes, batches) = (0, 0);
         }
-        burst += item.records.len();
+        (bytes, batches) = (bytes + item.records.len(), batches + 1);
         // The producer may have disconnected.
         _ = item.reply.send(item.staged);
     }
