@@ -77,6 +77,10 @@ class Ring:
         """A broker's id says nothing of the process: ids are in the order in which gateways came."""
         return next(gateway for gateway in self.gateways if gateway.addresses["kafka"][1] == port)
 
+    def gateway_of(self, broker_id):
+        names = {row["id"]: row["name"] for row in self.broker.require("gateway", "list", "--json").documents()}
+        return self.broker.select(names[broker_id])[0]
+
     def kill_gateway(self, gateway):
         gateway.check_health()
         self.broker.stop([gateway])

@@ -91,7 +91,7 @@ def share_group(ring: Any) -> None:
             wait("join", lambda: bool(peer.assignment()))
             settle(PARTITIONS // 2)
             described = admin.describe_consumer_groups([group])[group].result(clients.PATIENCE)
-            coordinator = ring.gateway_at(described.coordinator.port)
+            coordinator = ring.gateway_of(described.coordinator.id)
             ring.kill_gateway(coordinator)
             try:
                 send()
