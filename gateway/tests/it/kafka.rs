@@ -529,3 +529,24 @@ async fn an_unknown_version_of_api_versions_is_answered_and_the_connection_stays
         assert_eq!(answer.error_code, code::NONE);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn metadata_lists_a_broker_while_no_gateway_has_a_session() {
+    let world = world(3, Quorum { write: 3, ack: 2 }, &["gateway-1"]).await;
+    let mut kafka = Kafka::connect(&world, "gateway-1").await;
+    kafka.create("orders", 1, &[]).await;
+    world.store.set_unavailable(true);
+    world.expire(world.session("gateway-1"));
+    let response = within(async {
+        loop {
+            let request = Request::Metadata(metadata::Request { topics: None, ..Default::default() });
+            let Response::Metadata(response) = kafka.ask(12, request).await else { panic!("another response") };
+            if response.topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader_id == -1) {
+                break response;
+            }
+        }
+    })
+    .await;
+    let ports: Vec<i32> = response.brokers.iter().map(|broker| broker.port).collect();
+    assert_eq!(ports, [i32::from(address(&world, "gateway-1").port())]);
+}

@@ -37,6 +37,16 @@ pub fn brokers(session: &Session, state: &State) -> Vec<Broker> {
     state.gateways().filter_map(|gateway| broker(session, state, gateway)).collect()
 }
 
+/// The brokers of a Metadata response. If no gateway has a session, this one lists itself: after an empty list, librdkafka forgets
+/// all brokers and may never reconnect.
+pub fn advertised(session: &Session, state: &State) -> Vec<Broker> {
+    let mut brokers = brokers(session, state);
+    if brokers.is_empty() {
+        brokers.extend(state.gateway_by_name(&session.gateway().config.node_name).and_then(|own| known(session, own)));
+    }
+    brokers
+}
+
 /// Those among all that have one of these ids: where clients go on that were at the wrong one.
 pub fn named(session: &Session, ids: &BTreeSet<i32>) -> Vec<Broker> {
     if ids.is_empty() {

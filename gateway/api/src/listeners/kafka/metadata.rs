@@ -48,7 +48,7 @@ pub async fn answer(session: &Session, call: &Call, request: metadata::Request) 
         false => i32::MIN,
     };
     session.gateway().cluster.view.read(|state| {
-        let brokers = brokers(session, state);
+        let brokers = brokers::advertised(session, state);
         let show = |topic: &TopicRecord| {
             let (operation, resource) = (Operation::Describe, Resource::Topic(&topic.name));
             let allowed =
