@@ -101,7 +101,7 @@ class Schemas:
         self.left_out: dict[str, str] = {}
         self.passed: set[str] = set()
 
-    def check(self, objects: list[Object]) -> None:
+    def check(self, objects: list[Object], oldest: str = OLDEST) -> None:
         import kubernetes_validate
 
         for made in objects:
@@ -115,7 +115,7 @@ class Schemas:
             if group in OTHERS:
                 self.check_other(made, group)
                 continue
-            for version in (OLDEST, kubernetes_validate.latest_version()):
+            for version in (oldest, kubernetes_validate.latest_version()):
                 # Strict: what Kubernetes would not know is an error.
                 kubernetes_validate.validate(made, version, strict=True)
 

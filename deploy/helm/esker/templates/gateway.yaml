@@ -14,6 +14,9 @@ spec:
     - { name: quic, port: 4433, protocol: UDP }
     - { name: kafka, port: 9092 }
 {{- if .Values.gateway.sharedAddress }}
+{{- if semverCompare "<1.31.0-0" .Capabilities.KubeVersion.Version }}
+{{- fail "gateway.sharedAddress requires Kubernetes 1.31: an older Service cannot prefer the client's zone" }}
+{{- end }}
   trafficDistribution: PreferClose
 {{- end }}
 {{- with .Values.gateway.autoscaling }}
