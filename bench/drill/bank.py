@@ -22,7 +22,6 @@ GATEWAY_KILLED = {
     "^commit: .*(COORDINATOR|_WAIT_COORD|_TRANSPORT)": "an automatic commit failed while the coordinator moved; a later one succeeded",
     "^commit: .*(UNKNOWN_MEMBER_ID|_ASSIGNMENT_LOST)": "the failover took longer than the consumer's session of 6 s",
     "^acknowledge: .*(_TRANSPORT|_DESTROY_BROKER|SHARE_SESSION|NOT_LEADER|INVALID_RECORD_STATE)": "a share session ended with its gateway",
-    "SASL .* handshake failed: Local: Broker transport failure": "a connection closed during authentication, and was reopened",
 }
 
 

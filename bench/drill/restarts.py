@@ -7,6 +7,10 @@ from drill import Drill, wait
 from store import Store
 from worker import Worker
 
+RESTARTED = GATEWAY_KILLED | {
+    "SASL .* handshake failed: Local: Broker transport failure": "a connection closed during authentication, and was reopened",
+}
+
 
 def run(drill: Drill) -> None:
     applications, cluster = Applications(drill), Cluster(drill, Store(drill))
@@ -34,4 +38,4 @@ def run(drill: Drill) -> None:
     applications.check(cluster)
     bank.stop()
     worker.check("after the restarts", bank, GATEWAY_KILLED)
-    bank.check("after the restarts", GATEWAY_KILLED)
+    bank.check("after the restarts", RESTARTED)
