@@ -57,6 +57,12 @@ def check_deletions(world: World, topic: Topic, logs: list[Log]) -> None:
     if not gone:
         return
     entries = world.query(topic.alias, "topic", "deletions", topic.name).documents()
+
+    def causes(partition: int, offset: int) -> set[str]:
+        return {each["cause"] for each in entries if each["partition"] == partition and each["from"] <= offset < each["to"]}
+
     for record in gone:
-        if not any(each["partition"] == record.partition and each["from"] <= record.offset < each["to"] for each in entries):
+        # A restore that loses a commit marker aborts the transaction. Its records stay in the log.
+        is_aborted = record.lost and record.marker is not None and causes(record.partition, record.marker) & {"lost", "jump"}
+        if not (is_aborted or causes(record.partition, record.offset)):
             raise Failure("a deletion is not recorded", f"{topic.name}: {record} is gone; entries: {entries}")

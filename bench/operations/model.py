@@ -21,6 +21,8 @@ class Record:
     message: Message
     # The producer's, or the append time in the ack.
     timestamp: int
+    # The offset of its transaction's commit marker.
+    marker: int | None = None
     flushed: bool = False
     # A timer that is not due before the end of the test.
     pending: bool = False

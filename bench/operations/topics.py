@@ -180,9 +180,10 @@ def produce(world: World, step: Step) -> None:
     if ending == "abort":
         topic.aborted |= {message.id for message in messages}
         return
+    marker = response.base_offset + len(messages) if ending else None
     for offset, message in enumerate(messages, response.base_offset):
         stamped = response.log_append_time_ms
-        topic.add(Record(index, offset, message, message.timestamp if stamped < 0 else stamped))
+        topic.add(Record(index, offset, message, message.timestamp if stamped < 0 else stamped, marker))
 
 
 def delete_records(world: World, step: Step) -> None:
@@ -274,4 +275,4 @@ def note_copies(topic: Topic, index: int, log: Log) -> None:
     for original in topic.peers[0].records:
         found = log.messages.get(original.offset)
         if original.partition == index and found and found.id == original.message.id and found.id not in known:
-            topic.records.append(Record(index, original.offset, original.message, original.timestamp))
+            topic.records.append(Record(index, original.offset, original.message, original.timestamp, original.marker))
